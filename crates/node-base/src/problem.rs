@@ -1,4 +1,8 @@
-//! The one public error of a node. Over HTTP it is `application/problem+json`.
+//! [`Problem`], the error with which a node refuses or fails a request.
+//!
+//! It has a stable code from the table in [`codes`], a detail that says what was wrong this time,
+//! and a "cure" that says what to do about it. All features use this one type, so clients handle
+//! every error in the same way. Over HTTP it is `application/problem+json`.
 
 pub mod codes;
 #[doc(hidden)]

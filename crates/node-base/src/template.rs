@@ -1,9 +1,13 @@
-//! Fills the templates of calls, statements and events with outputs and input.
+//! Fills the `{{…}}` placeholders in the calls, SQL parameters and events of a transaction with its
+//! input and the outputs of earlier steps.
+//!
+//! The coordinator calls `render` or `fill` just before it sends a step. It calls the functions
+//! `check…` earlier, so that a step that could never be sent is refused before other steps have had
+//! effects.
 //!
 //! An inserted value is not searched for templates again: an output that contains `{{…}}` stays as
-//! it is. Values are copied from their JSON unchanged, so that no digit of a number is lost here.
-//! Numbers that came through the API have already lost the digits that a 64-bit float does not
-//! hold.
+//! it is. Values are copied from their JSON, so no digit of a number is lost here, although numbers
+//! that came through the API have already lost the digits that a 64-bit float does not hold.
 
 pub mod broker_message;
 mod conditions;
@@ -62,12 +66,13 @@ pub const PUBLISH: &str = "PUBLISH";
 /// The longest destination.
 const DESTINATION_BYTES_MAX: usize = 256;
 
-/// What is known of a call besides its templates.
+/// The circumstances of a call that affect how its body is written.
 #[derive(Clone, Copy, Default)]
 pub struct CallTerms<'a> {
     /// The `Content-Type` among the resource's headers.
     pub resource_type: Option<&'a str>,
-    /// Whether a refusal would be stuck. A body of an unknown type then takes any text.
+    /// Whether the transaction can no longer abort, so that refusing the call would block it. A
+    /// body of an unknown type then takes any text.
     pub cannot_abort: bool,
 }
 
@@ -356,7 +361,8 @@ impl Values<'_> {
         line: &str,
         put: fn(&RawValue, &mut String) -> Result<(), &'static str>,
     ) -> Result<String, TemplateError> {
-        let (mut filled, mut embedded) = (String::new(), EmbeddedJson::default());
+        let mut filled = String::new();
+        let mut embedded = EmbeddedJson::default();
         let segments = segments(line)?;
         self.check_list(&segments)?;
         for segment in segments {

@@ -1,5 +1,9 @@
-//! The event store: facts in one order, with their schemas, subjects, snapshots, projections and
-//! consumer groups.
+//! The event store of a node: applications append events to streams, and read them in one global
+//! order.
+//!
+//! The crate `handfast-events` stores the events. This module adds validation, schemas, the
+//! encryption of personal data, snapshots, retention, consumer groups and the store's part in
+//! transactions. The server's routes call [`Events`], [`Groups`] and [`Projections`].
 
 mod checks;
 mod reading;

@@ -1,4 +1,8 @@
-//! Distributed locks: takes, renews, releases and shows them.
+//! Distributed locks, which applications and transactions acquire by name.
+//!
+//! An application holds a lock under a lease that it must renew, so a holder that dies does not
+//! block others for ever. Each grant has a rising fencing token. The state machine of one lock is
+//! in `handfast-core`; [`Locks`] runs these machines, and detects deadlocks among them.
 
 mod checks;
 mod requests;

@@ -1,4 +1,7 @@
-//! Checks a configuration without starting, and says where each error is written.
+//! Checks a configuration without starting a node, for `handfast config check`.
+//!
+//! It reports all errors and warnings, each with the place where the setting is written and how to
+//! correct it. So an operator finds a mistake before a restart depends on it.
 
 use std::{collections::BTreeMap, fs::File, path::Path};
 

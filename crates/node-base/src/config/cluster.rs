@@ -1,4 +1,5 @@
-//! The settings of a node in a cluster: its store, and how other nodes reach it.
+//! Reads and validates the settings of a node in a cluster: the database that holds the cluster's
+//! state (its store), and how other nodes reach this one.
 //!
 //! They are not fields of [`Config`], which programs may build field by field.
 

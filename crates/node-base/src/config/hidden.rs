@@ -1,4 +1,7 @@
-//! Values that must never appear in a log, an answer or an error.
+//! A wrapper for settings that may contain a secret, such as an address with a password.
+//!
+//! Such values must never appear in a log, a response or an error. The wrapper's `Debug` output
+//! hides the text, so a configuration can be printed safely.
 
 use std::fmt;
 

@@ -1,4 +1,8 @@
-//! The layers of the configuration: the value of each key, from flags, variables or the file.
+//! Merges flags, environment variables and the configuration file into one value for each setting,
+//! and remembers where each value came from.
+//!
+//! The other files of this folder read their settings through `Layers`. It collects errors and
+//! warnings instead of stopping at the first, so that all can be reported together.
 
 mod platform;
 

@@ -1,4 +1,9 @@
-//! Settings with names that the user chooses: tokens and resources.
+//! Reads and validates the settings whose names the user chooses: API tokens (`auth.tokens.NAME`)
+//! and resources (`resources.NAME`).
+//!
+//! A resource is a database, shard, service or broker that transactions use, and the scheme of its
+//! address decides which other settings apply. Mistakes that would be unsafe, such as a short token
+//! or an unescaped password, are refused when the configuration is loaded.
 
 mod brokers;
 mod services;

@@ -1,4 +1,8 @@
-//! The settings of single sign-on with OpenID Connect.
+//! Reads and validates the settings of single sign-on with OpenID Connect.
+//!
+//! They say whose JWTs the API accepts, and which role and scope the values of a claim grant. The
+//! checks guard against claims that users can edit themselves, since those would let them choose
+//! their own rights. The server verifies tokens with the result.
 
 use std::{cmp::Reverse, iter, net::IpAddr, path::PathBuf};
 

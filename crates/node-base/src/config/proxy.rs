@@ -1,4 +1,8 @@
-//! The settings of the outbound proxy.
+//! Reads the settings `outbound_proxy.*`, which send the node's outgoing HTTP requests through a
+//! proxy.
+//!
+//! Each part of the configuration that makes such requests calls `read`, so an error is recorded
+//! only the first time.
 
 use handfast_participants::http::{DirectHosts, OutboundProxy};
 

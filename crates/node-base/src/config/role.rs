@@ -1,4 +1,7 @@
-//! The roles of tokens.
+//! Defines the roles that an API token can have.
+//!
+//! The settings give each token a role, and the server compares it with the role that a route
+//! needs. The roles are ordered, so the order of the variants decides the rights.
 
 /// The role of a token. Each role includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,4 +1,8 @@
-//! The scope of a token: its lists, and how they are read. [`crate::scope`] has the refusals.
+//! Reads and evaluates the scope of an API token: the name prefixes, resources and sagas that it
+//! may use.
+//!
+//! Scopes let several teams use one node without seeing each other's work. This file only answers
+//! whether a name is in scope; `platform/scope.rs` turns a no into the error of a request.
 
 use std::{collections::BTreeMap, sync::Arc};
 

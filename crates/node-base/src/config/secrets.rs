@@ -1,4 +1,7 @@
-//! Reads secrets from files and variables, and warns if other users can read them.
+//! Reads the secrets that settings name by a file or an environment variable, so that passwords
+//! need not be written into the configuration itself.
+//!
+//! It also warns if other users of the machine can read such a file.
 
 use std::{
     fs,

@@ -1,4 +1,8 @@
-//! Where a configuration comes from, so that it can be read again and compared.
+//! Remembers the file, variables and flags from which a configuration was read, so that the server
+//! can reload it while it runs.
+//!
+//! A `Stamp` shows cheaply whether any of the files has changed. `Digests` then show which settings
+//! differ, without keeping their secret values.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

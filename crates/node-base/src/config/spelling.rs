@@ -1,4 +1,6 @@
-//! Suggests the correct spelling of a mistyped word.
+//! Finds the known word that is closest to a mistyped one.
+//!
+//! Errors about unknown settings and other names use it to suggest the correct spelling.
 
 /// Longer words are not compared: the distance takes time by the product of both lengths.
 const WORD_BYTES_MAX: usize = 256;

@@ -1,4 +1,6 @@
-//! The streams and groups in which a subscription keeps its state, and how they are recognised.
+//! Names the streams and consumer groups in which a subscription keeps its state, and recognises
+//! them again, so that users' groups cannot take these names. A subscription is a rule in the
+//! settings by which the node reacts to messages.
 //!
 //! These names and pauses are stored, so they cannot change.
 

@@ -1,4 +1,8 @@
-//! The settings of subscriptions, and their checks.
+//! Reads and validates the settings of subscriptions.
+//!
+//! A subscription makes the node read messages from a broker or the event store, and for each run a
+//! saga, send a signal, append an event or publish a message. No caller is there to receive its
+//! errors later, so its resources and templates are checked when the configuration is loaded.
 
 mod formats;
 mod loops;

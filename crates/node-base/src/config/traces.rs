@@ -1,4 +1,5 @@
-//! Where spans go: the settings `traces.*`, and beneath them the variables of OpenTelemetry.
+//! Reads where and how the node exports its trace spans: from the settings `traces.*`, or else from
+//! the standard environment variables of OpenTelemetry.
 //!
 //! A platform may set those variables for every program. So a wrong one is a warning, as their
 //! specification asks, and never keeps a node from starting.

@@ -1,4 +1,8 @@
-//! Turns the refusals and errors of the event store into problems, each with its cure.
+//! Converts the refusals and errors of the event store's engine to the API's `Problem`.
+//!
+//! The engine knows nothing of error codes or requests. This file chooses the code, and the "cure"
+//! that tells the caller what to do, such as how to read past a damaged event. The event store's
+//! requests and its participant both use it.
 
 mod parts;
 

@@ -1,4 +1,8 @@
-//! A problem as a response. It is here because neither the type nor the trait is the server's.
+//! Converts a `Problem` to an HTTP response, with its status, content type and headers such as
+//! `Retry-After`.
+//!
+//! The server's handlers rely on this to return problems. It cannot be in the server's crate,
+//! because Rust allows an `impl` only in the crate of the type or of the trait.
 
 use axum_core::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};

@@ -1,7 +1,9 @@
-//! Writes a CloudEvent for a broker: in one of the formats, with a key and headers.
+//! Turns a CloudEvent into the message that is published to a broker: its body in the chosen
+//! format, its key and its headers.
 //!
-//! A planned message keeps these three as further fields of its event, where their templates are
-//! filled like the others.
+//! Until then, the transaction's plan keeps the format, key and headers as further fields of the
+//! event, so that their templates are filled like the others. `MessageForm::split` takes them out
+//! again, and `check_values` refuses values that a broker would not take.
 
 use std::collections::BTreeMap;
 
@@ -56,7 +58,8 @@ impl MessageForm {
         let is_media = |(name, _): &mut (String, String)| name.eq_ignore_ascii_case("content-type");
         let media = headers.extract_if(.., is_media).last().map(|(_, media)| media);
         if format == MessageFormat::Structured {
-            let (content_type, body) = (EVENT_TYPE.into(), event.into());
+            let content_type = EVENT_TYPE.into();
+            let body = event.into();
             return Outgoing { key, content_type, headers, body, ..Outgoing::default() };
         }
         let mut fields: Fields<'_> = serde_json::from_str(&event).unwrap_or_default();
@@ -111,7 +114,8 @@ pub fn uri_reference(source: &str) -> String {
     let authority = source[after_scheme..].strip_prefix("//");
     let authority = authority.and_then(|rest| rest.split(['/', '?', '#']).next());
     let authority_end = authority.map_or(0, |it| after_scheme + 2 + it.len());
-    let (bytes, fragment) = (source.as_bytes(), source.find('#'));
+    let bytes = source.as_bytes();
+    let fragment = source.find('#');
     let is_hex = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_hexdigit);
     let mut written = String::with_capacity(source.len());
     for (at, byte) in bytes.iter().enumerate() {

@@ -1,4 +1,8 @@
-//! Evaluates conditions and lists on the input and the outputs.
+//! Evaluates the expressions that steer a saga, such as a step's condition or the list of its
+//! `for_each`, on the input and the outputs of earlier steps.
+//!
+//! The evaluator itself is in another crate. These wrappers pass it the outputs, and explain an
+//! error whose cause is a value that was too long to be kept.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -60,7 +64,8 @@ pub fn value_of(
     json.map_err(|why| explained(why, &expression, input, outputs))
 }
 
-/// The evaluator knows neither the limits of outputs, nor the name of what is not kept.
+/// Adds to an error which value was left out of a shortened output. The evaluator cannot tell,
+/// since it does not know the limits of outputs.
 fn explained(
     why: String,
     expression: &Expression,

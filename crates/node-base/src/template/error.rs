@@ -1,4 +1,8 @@
-//! Why a template cannot be filled in.
+//! The error of a template that cannot be filled in.
+//!
+//! Its message may quote the template, and the template of a header may hold a secret. So the
+//! variants say how much is quoted, and `in_header` can replace the message without reading its
+//! words.
 
 use handfast_saga::template::Placeholder;
 

@@ -1,4 +1,8 @@
-//! Fills in the data of events.
+//! Fills the templates in the data and metadata of the events that a transaction appends.
+//!
+//! Only a JSON string that is exactly one placeholder is replaced. Other strings stay as they are,
+//! because they may hold text from users. Escaped braces are resolved separately, when the request
+//! arrives.
 
 use std::borrow::Cow;
 
@@ -27,7 +31,8 @@ fn unescaped(json: &str) -> Option<RawJson> {
     if !has_template(json) {
         return None;
     }
-    let (mut result, mut rest) = (String::new(), 0);
+    let mut result = String::new();
+    let mut rest = 0;
     for place in strings_in(json).filter(|place| !is_key(json, place)) {
         let string = Some(&json[place.clone()]).filter(|string| has_template(string));
         let text = string.and_then(|string| serde_json::from_str::<String>(string).ok());
@@ -61,7 +66,8 @@ impl Values<'_> {
     /// Replaces the strings of an event's data that are nothing but a name. All other texts stay as
     /// they are, because they may come from users.
     fn data(&self, data: &mut RawJson) -> Result<(), String> {
-        let (mut filled, mut rest) = (String::new(), 0);
+        let mut filled = String::new();
+        let mut rest = 0;
         for (place, name) in names_in(data.text()) {
             filled += &data.text()[rest..place.start];
             let value = match placeholder_at(data.text(), place.clone()) {

@@ -1,7 +1,8 @@
-//! Parsed objects and lists, so that each is parsed only once.
+//! Caches the parsed objects and lists of a JSON text, so that `values.rs` parses each only once
+//! while it looks up the names in templates.
 //!
-//! A body may name thousands of fields of an input that has as many, and requests are checked on
-//! the threads that serve all of them.
+//! A body may name thousands of fields of an input that has as many. Requests are checked on the
+//! threads that serve all clients, so parsing the input again for each name would delay them all.
 
 use std::{
     borrow::Cow,

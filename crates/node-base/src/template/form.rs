@@ -1,5 +1,8 @@
-//! Writes a JSON object as a form, with brackets for what is nested, as Stripe, Rails and PHP read
-//! it: `card[number]=4242&tags[]=a&items[0][price]=5`.
+//! Encodes a JSON object as `application/x-www-form-urlencoded`, for a call whose content type asks
+//! for a form. `typed_body.rs` calls it.
+//!
+//! Forms have no standard for nested values, so these are written with brackets, as Stripe, Rails
+//! and PHP read them: `card[number]=4242&tags[]=a&items[0][price]=5`.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,7 @@
-//! Syntax that only the whole template of a field shows: a query language in a URL or a form, and
-//! a list of JSON that has a value before its first quote, as in `ids=[{{input.id}}]`.
+//! Keeps an inserted value from changing the syntax around it, in two cases that can only be
+//! guessed from the whole template of a field. One is a query language, such as GraphQL, in a URL
+//! or a form, where values are escaped. The other is a JSON list such as `ids=[{{input.id}}]`,
+//! where a text that would add items is refused.
 //!
 //! These are guesses on which released definitions rely, and this module gets no new case. A
 //! template states its meaning with `json(x)` or `raw(x)`.
@@ -47,7 +49,8 @@ impl Field<'_> {
 
 /// The fields of a form, or of the query of a path.
 fn fields_of<'t>(segments: &[Segment<'t>], mut is_in_path: bool) -> Vec<Field<'t>> {
-    let (mut fields, mut field) = (Vec::new(), Field::default());
+    let mut fields = Vec::new();
+    let mut field = Field::default();
     for (at, segment) in segments.iter().enumerate() {
         let text = match *segment {
             Segment::Text(text) if is_in_path => text.split_once('?').map(|(_, query)| query),
@@ -107,7 +110,8 @@ impl Values<'_> {
         segments: &[Segment<'_>],
     ) -> Result<Vec<Option<String>>, TemplateError> {
         let mut query = EmbeddedJson::of_query(&literal_text(segments));
-        let (mut values, mut bytes) = (Vec::new(), 0);
+        let mut values = Vec::new();
+        let mut bytes = 0;
         for segment in segments {
             match *segment {
                 Segment::Text(literal) => query.read(literal),
@@ -125,12 +129,14 @@ impl Values<'_> {
     }
 
     fn in_graphql(&self, segments: &[Segment<'_>]) -> Result<Vec<String>, TemplateError> {
-        let (mut query, mut values) = (TextBody::new("application/graphql", ""), Vec::new());
+        let mut query = TextBody::new("application/graphql", "");
+        let mut values = Vec::new();
         for (at, segment) in segments.iter().enumerate() {
             match *segment {
                 Segment::Text(literal) => query.push_literal(literal),
                 Segment::Value(it) => {
-                    let (json, start) = (self.value_for_text(it)?, query.text().len());
+                    let json = self.value_for_text(it)?;
+                    let start = query.text().len();
                     let text = json.as_deref().map(as_text).unwrap_or_default();
                     let value = body_value(json.as_deref(), &text);
                     if it.is_raw() {
@@ -157,7 +163,9 @@ impl Values<'_> {
         if !may_be_list || self.strictness == Strictness::FirstRelease {
             return Ok(());
         }
-        let (mut list, mut embedded, mut several) = (String::new(), EmbeddedJson::default(), None);
+        let mut list = String::new();
+        let mut embedded = EmbeddedJson::default();
+        let mut several = None;
         for segment in segments {
             match *segment {
                 Segment::Text(literal) => {

@@ -1,4 +1,8 @@
-//! Fills in bodies that are JSON, and CloudEvents.
+//! Fills the templates in a JSON body or a CloudEvent, for `typed_body.rs`.
+//!
+//! Only the strings of the body are rewritten, so an inserted value cannot break the JSON around
+//! it. A string that is exactly one placeholder is replaced by the value with its own type, except
+//! in those attributes of a CloudEvent that must be texts.
 
 use std::{borrow::Cow, collections::BTreeMap};
 

@@ -1,4 +1,8 @@
-//! Fills in the path of a call, with its query.
+//! Fills the templates in the path and query of an HTTP call.
+//!
+//! Values are percent-encoded, and an empty value is refused in the path, so that a value cannot
+//! make the call address something else. A query parameter whose optional value is missing is left
+//! out. A path may also begin with the `Location` of an earlier response, which is encoded already.
 
 use handfast_saga::{
     response_name,
@@ -40,8 +44,8 @@ impl Values<'_> {
     fn path_with_values(&self, template: &str) -> Result<String, TemplateError> {
         let segments = segments(template)?;
         let escaped = self.escape_fields(&segments, true)?;
-        let (mut filled, mut segments) =
-            (String::new(), segments.into_iter().enumerate().peekable());
+        let mut filled = String::new();
+        let mut segments = segments.into_iter().enumerate().peekable();
         let mut query = FormFields::default();
         while let Some((at, segment)) = segments.next() {
             match segment {

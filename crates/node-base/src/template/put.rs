@@ -1,4 +1,8 @@
-//! Writes values into paths, headers and destinations.
+//! Converts one JSON value to text for a path, a header or a message's destination, while a
+//! template is filled.
+//!
+//! Each place refuses the values that would change its meaning, such as a line break in a header.
+//! An error is the end of a sentence, which the caller begins with the placeholder's name.
 
 use std::borrow::Cow;
 

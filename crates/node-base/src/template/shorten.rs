@@ -1,9 +1,11 @@
-//! Shortens the answer of a step that is too long to be kept as its output.
+//! Shortens the response of a step that is too long to be stored as its output, so that later steps
+//! still find the values that they need.
 //!
-//! The values that the plan uses are kept first. Short fields follow, for callers, and for calls
-//! that are added or edited later. An object or list that is kept in part becomes an object that
-//! begins like [`OMITTED`], so that no template takes the part for the whole. If a condition asks
-//! for a field that such an object never had, the field's name is listed in [`ABSENT_FIELDS`].
+//! The values that the plan's templates use are kept first; short fields follow, for callers and
+//! for calls that are added or edited later. An object or list that is kept in part becomes an
+//! object that begins like [`OMITTED`], so that no template takes the part for the whole. If a
+//! condition asks for a field that such an object never had, the field's name is listed in
+//! [`ABSENT_FIELDS`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -47,8 +49,8 @@ pub fn shorten(answer: &str, branch: &str, plan: &Plan) -> String {
         .into_iter()
         .filter_map(|(path, names)| Some((path, serde_json::value::to_raw_value(&names).ok()?)));
     let absent: Vec<_> = absent.collect();
-    let (mut kept, mut room) =
-        (ShortenedValue::Part(BTreeMap::new()), OUTPUT_BYTES_MAX - OMITTED.len());
+    let mut kept = ShortenedValue::Part(BTreeMap::new());
+    let mut room = OUTPUT_BYTES_MAX - OMITTED.len();
     // Conditions can ask whether a value is there, however long it is.
     for (path, names) in &absent {
         kept.add(path, Some(&**names), &mut room);
@@ -75,7 +77,8 @@ pub fn shorten(answer: &str, branch: &str, plan: &Plan) -> String {
 
 /// Whether the plan finds the same values in two outputs of the branch with this name.
 pub fn reads_the_same(plan: &Plan, branch: &str, outputs: [&str; 2]) -> bool {
-    let (fields, used) = (Fields::default(), Used::in_plan(plan));
+    let fields = Fields::default();
+    let used = Used::in_plan(plan);
     let [Some(one), Some(other)] = outputs.map(|output| fields.whole(output)) else { return false };
     used.named_paths(branch)
         .chain(used.tested_paths(branch))
@@ -121,7 +124,8 @@ pub(super) fn not_kept(name: &Name<'_>) -> String {
 
 /// The short fields of an object and of the objects in it, the outer ones first.
 fn short_fields(whole: &RawValue) -> Vec<(Vec<String>, &RawValue)> {
-    let (mut found, mut objects) = (Vec::new(), VecDeque::from([(Vec::new(), whole)]));
+    let mut found = Vec::new();
+    let mut objects = VecDeque::from([(Vec::new(), whole)]);
     let mut left = UNUSED_FIELDS_MAX;
     while let Some((path, object)) = objects.pop_front() {
         let fields = serde_json::from_str::<BTreeMap<String, &RawValue>>(object.get());
@@ -233,7 +237,8 @@ mod tests {
         let answer = json!({ "data": { "id": "x", "rows": rows } }).to_string();
         let name = |at: usize| format!("{{{{a.data.rows.{at}.n}}}}");
         let path = |at| Call { path: format!("/{}", name(at)), ..Call::default() };
-        let (headers, body) = (vec![("h".into(), name(1))], json!([name(2)]).to_string());
+        let headers = vec![("h".into(), name(1))];
+        let body = json!([name(2)]).to_string();
         let act = Call { headers, body, ..path(0) };
         let calls = Calls { act, undo: Some(path(3)), confirm: Some(path(4)), ..Calls::default() };
         let events = Work::Events(json!({ "events": [{ "data": name(5) }] }).to_string());

@@ -1,11 +1,14 @@
-//! Whether a run refuses values that may change their meaning, such as amounts that `+` would join.
+//! Tells whether a run refuses template values that may change their meaning, such as two amounts
+//! in strings that `+` would join instead of adding.
 //!
-//! The answer travels among the outputs, so that it reaches every template, condition and list.
+//! The first release accepted such values, and a run that it began must finish by the same rules.
+//! The choice is passed as a special entry among the steps' outputs, so that it reaches every
+//! template, condition and list.
 
 use handfast_core::{plan::Terms, vote::Proof};
 use handfast_saga::AMOUNTS_AS_TEXTS;
 
-/// What is refused.
+/// Which values a run refuses in its templates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strictness {
     /// Every value that may change its meaning.
@@ -19,7 +22,7 @@ impl Strictness {
         if terms.strict_values { Self::Strict } else { Self::FirstRelease }
     }
 
-    /// The one that [`Self::as_output`] has put among the outputs.
+    /// The strictness that [`Self::as_output`] has put among the outputs.
     pub fn among(outputs: &[(String, Proof)]) -> Self {
         let is_marked = outputs.iter().any(|(name, _)| name == AMOUNTS_AS_TEXTS);
         if is_marked { Self::FirstRelease } else { Self::Strict }

@@ -1,4 +1,7 @@
-//! Tests of templates.
+//! Tests how values are written into the paths, headers, bodies and SQL parameters of calls.
+//!
+//! Values come from users, so most cases check that a value is encoded or refused, and cannot
+//! change the text around it.
 
 use handfast_core::work::Statement;
 

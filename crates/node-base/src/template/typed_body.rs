@@ -1,4 +1,8 @@
-//! Fills in a body as its content type needs it: as JSON, as a form, or as a text with a syntax.
+//! Fills the templates of a call's body as its content type requires: as JSON, as a form, or as a
+//! text with a syntax of its own, such as XML.
+//!
+//! Each type needs other escapes, or a value could change the structure of the document. A run that
+//! the first release began keeps that release's rules, so that a repeated call has the same body.
 
 use std::collections::BTreeMap;
 
@@ -60,7 +64,8 @@ impl Values<'_> {
             _ => return self.body(body),
         };
         let text = text_of(body)?;
-        let (segments, mut filled) = (segments(&text)?, String::new());
+        let segments = segments(&text)?;
+        let mut filled = String::new();
         for segment in &segments {
             match *segment {
                 Segment::Text(literal) => filled += literal,

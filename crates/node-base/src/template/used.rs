@@ -1,4 +1,8 @@
-//! What the templates and conditions of a plan use of outputs and responses.
+//! Finds out which parts of the steps' outputs and responses a transaction's plan reads, by
+//! collecting the placeholders and expressions of all its steps.
+//!
+//! Only a limited part of a response can be stored. With this list, `shorten.rs` and the
+//! coordinator keep the values that later steps need.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -23,7 +27,8 @@ pub struct Used {
 
 impl Used {
     pub fn in_plan(plan: &Plan) -> Self {
-        let (mut all, mut texts) = (BTreeSet::new(), Vec::new());
+        let mut all = BTreeSet::new();
+        let mut texts = Vec::new();
         for branch in &plan.branches {
             match &branch.work {
                 Work::Calls(calls) => {

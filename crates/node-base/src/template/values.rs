@@ -1,4 +1,9 @@
-//! The values that templates can use: those with a name, and those of expressions.
+//! Resolves one placeholder of a template to a JSON value: it looks up a name such as `input.id` in
+//! the input or a step's output, or evaluates an expression.
+//!
+//! The other files of this folder write these values into paths, headers and bodies. A value that
+//! was left out of a shortened output is an error here, so that it is never taken for one that does
+//! not exist.
 
 use std::{
     borrow::Cow,
@@ -34,7 +39,8 @@ pub(super) struct Values<'a> {
 
 impl<'a> Values<'a> {
     pub(super) fn of(input: &'a str, outputs: &'a [(String, Proof)]) -> Self {
-        let (strictness, fields) = (Strictness::among(outputs), Fields::default());
+        let strictness = Strictness::among(outputs);
+        let fields = Fields::default();
         Self {
             input,
             outputs,

@@ -1,4 +1,8 @@
-//! Reads requests to the event store, and refuses what it can never carry out.
+//! Validates requests to the event store, and converts them from the API's types to the engine's.
+//!
+//! Events cannot be changed once they are stored, so an event that readers could not parse or
+//! address must be refused here. Each error names the field of the request. The code for appends,
+//! reads and operator commands calls these functions before it touches the store.
 
 use handfast_core::limits::REASON_BYTES_MAX;
 use handfast_events::{
@@ -26,13 +30,16 @@ const SUBJECTS_MAX: usize = 32;
 
 /// An append, the personal data of its events by their indexes, and what is needed to name its
 /// parts in an answer.
-type Read = (Append, Vec<(usize, Personal)>, AppendParts);
+type ParsedAppend = (Append, Vec<(usize, Personal)>, AppendParts);
 
-/// Reads an append. The caller will check its events with these schemas.
+/// Parses an append. The caller will check its events with these schemas.
 ///
 /// # Errors
-/// The first thing that cannot be used.
-pub(super) fn append(asked: wire::AppendEvents, schemas: &Schemas) -> Result<Read, Invalid> {
+/// The first invalid field.
+pub(super) fn append(
+    asked: wire::AppendEvents,
+    schemas: &Schemas,
+) -> Result<ParsedAppend, Invalid> {
     let wire::AppendEvents { mut events, expect, checks, fence } = asked;
     let personal = personal(&mut events)?;
     let given = checks.len();
@@ -114,7 +121,8 @@ fn event(index: usize, event: wire::NewEvent, schemas: &Schemas) -> Result<Event
         }
         Ok(json.into_text().into_boxed_bytes().into_vec())
     };
-    let (data, metadata) = (json("data", data, is_read_later)?, json("metadata", metadata, false)?);
+    let data = json("data", data, is_read_later)?;
+    let metadata = json("metadata", metadata, false)?;
     let schema = schema_version.unwrap_or(0);
     Ok(Event { stream, id, event_type, tags, data, metadata, schema, sealed: Vec::new(), time })
 }
@@ -173,7 +181,8 @@ pub(super) fn expect(expect: wire::Expect) -> Expect {
     }
 }
 
-/// A caller's number that no store reaches must fail its check, also the one that means a lock.
+/// The engine takes the number `LOCK` as a request for a lock. A caller who sends that number means
+/// a version or position that no store reaches, so it is changed to one whose check fails.
 fn no_lock(number: u64) -> u64 {
     number + u64::from(number == LOCK)
 }

@@ -1,4 +1,9 @@
-//! Consumer groups: workers that share the events of the store.
+//! Consumer groups, with which several workers divide the events of the store among themselves.
+//!
+//! A worker takes a batch of events under a lease, and acknowledges them. Events with the same key
+//! are handled in order, and a key whose event fails too often can be parked: set aside until an
+//! operator retries or skips the event. The state machine of a group is in `handfast-core`; this
+//! module runs it, reads the store for it, and serves the API's requests.
 
 mod backlog;
 mod bodies;

@@ -1,4 +1,8 @@
-//! Requests that read events: once, or as a follower that waits for new ones.
+//! Reads events for clients.
+//!
+//! `read` serves requests for one page, which `pages` fills and `text` writes as JSON. `follow`
+//! serves clients that stay connected for new events; they share the cache in `recent`, which
+//! `watcher` fills.
 
 pub(super) mod follow;
 pub(super) mod gaps;

@@ -1,4 +1,7 @@
-//! The schemas of events: checked when they are registered, and applied at appends and reads.
+//! The API for JSON schemas of event types: listing, showing, checking and registering them.
+//!
+//! A schema keeps malformed events out of the store, and its upcasters let readers get old events
+//! in a newer version. `registry` stores the schemas, and `apply` uses them at appends and reads.
 
 mod apply;
 mod cancel;

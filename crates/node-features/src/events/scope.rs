@@ -1,5 +1,9 @@
-//! Hides the events outside a token's prefixes from its reads, and from the conditions of its
-//! appends.
+//! Hides the events outside an API token's stream prefixes, from its reads and from the conditions
+//! of its appends.
+//!
+//! The storage engine knows nothing of tokens. So a read is filtered here, and repeated a limited
+//! number of times to fill its page. An append that conflicts only with hidden events is retried
+//! with its conditions moved past them, since the caller could never read those events.
 
 use std::ops::ControlFlow;
 
@@ -20,7 +24,7 @@ use super::{Events, reading::narrowing::Narrowing};
 /// A page is filled by at most so many reads of the store, each after the first of this length.
 const READS_MAX: usize = 8;
 const READ_LENGTH: usize = 1_000;
-/// The same for a correlation id, which few events have.
+/// The limit of reads in a search for a correlation id, which few events have.
 const READS_FOR_CORRELATION_MAX: usize = 100;
 /// Most pages that are searched for a condition.
 const PAGES_MAX: usize = 12;
@@ -29,7 +33,7 @@ const TRIES_MAX: usize = 8;
 
 /// Whether a reader gets this event. It also learns that its own subjects are forgotten, or its
 /// read models would keep their data.
-fn sees(scope: &Scope, event: &Recorded<'_>) -> bool {
+fn is_visible(scope: &Scope, event: &Recorded<'_>) -> bool {
     scope.has_name(event.stream) || forgotten(event).is_some_and(|name| scope.has_name(&name))
 }
 
@@ -64,18 +68,20 @@ fn scan(
     (from, filter, limit): (Position, &Filter, usize),
     narrowing: &Narrowing,
     visit: &mut Visit<'_>,
-    read: &Read<'_>,
+    read: &ReadStore<'_>,
 ) -> Result<Position, ReadError> {
     let reads_max = match narrowing.correlationid {
         Some(_) => READS_FOR_CORRELATION_MAX,
         None if scope.has_name(&filter.prefix) => return read(from, limit, visit),
         None => READS_MAX,
     };
-    let (mut at, mut left, mut length) = (from, limit, limit);
+    let mut at = from;
+    let mut left = limit;
+    let mut length = limit;
     for _ in 0..reads_max {
         let left_before = left;
         let next = read(at, length, &mut |event| {
-            if sees(scope, &event) && narrowing.correlates(&event) {
+            if is_visible(scope, &event) && narrowing.correlates(&event) {
                 left = if visit(event).is_break() { 0 } else { left - 1 };
             }
             if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -98,9 +104,11 @@ fn last_found(
     (index, query): (usize, &Query),
     (after, mut before): (Position, Position),
 ) -> Result<Option<Position>, Refusal> {
-    let (filter, mut found) = (Filter { query: query.clone(), ..Filter::default() }, None);
+    let filter = Filter { query: query.clone(), ..Filter::default() };
+    let mut found = None;
     for _ in 0..PAGES_MAX {
-        let (wanted, all) = (((after, before), &filter, 1), Narrowing::default());
+        let wanted = ((after, before), &filter, 1);
+        let all = Narrowing::default();
         let next = read_backwards(scope, store, wanted, &all, &mut |event| {
             found = Some(event.position);
             ControlFlow::Break(())
@@ -116,7 +124,7 @@ fn last_found(
 }
 
 /// Reads at most so many events from a position on, and returns where to go on.
-type Read<'a> = dyn Fn(Position, usize, &mut Visit<'_>) -> Result<Position, ReadError> + 'a;
+type ReadStore<'a> = dyn Fn(Position, usize, &mut Visit<'_>) -> Result<Position, ReadError> + 'a;
 
 /// The subject, if the event says that one is forgotten.
 pub(super) fn forgotten(event: &Recorded<'_>) -> Option<String> {

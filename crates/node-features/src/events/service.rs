@@ -1,4 +1,9 @@
-//! The event store of a node.
+//! [`Events`], the handle of a node's event store: opening, closing, metrics, and the path of every
+//! write.
+//!
+//! The calls of the storage engine block. The helpers here run them outside the async threads,
+//! limit how many pages are read at once, and wake waiting readers after an append. The other files
+//! of this folder add the API's requests to the same type.
 
 use std::{
     any::Any,
@@ -64,8 +69,8 @@ struct Shared {
     is_closed: AtomicBool,
     /// How many commands are under way.
     running: AtomicUsize,
-    done: Arc<Done>,
-    /// For readers that want the latest versions.
+    done: Arc<Completion>,
+    /// Writes events as JSON for readers that want the latest versions.
     writer: Writer,
     snapshots: Snapshots,
     retention: Retention,
@@ -77,9 +82,10 @@ struct Shared {
     deletions: Mutex<Option<mpsc::Sender<String>>>,
 }
 
-/// What happens when a command is done. It is no part of [`Shared`], because the store's own thread
-/// uses it, and must never be the last one that uses the store.
-struct Done {
+/// The caches, waiters and counters that are updated when a command ends. It is no part of
+/// [`Shared`], because the store's own thread uses it, and must never be the last one that uses the
+/// store.
+struct Completion {
     recent: Arc<Recent>,
     /// Notified after each append.
     appended: Notify,
@@ -88,7 +94,7 @@ struct Done {
     conflicts: Counter,
 }
 
-impl Done {
+impl Completion {
     /// `deletes` tells whether the command may have deleted events.
     fn tell(&self, deletes: bool, result: &Result<Receipt, Refusal>) {
         stop_point::reach("after_event_sync");
@@ -147,7 +153,8 @@ impl Events {
         // Only logs store the name.
         let cluster = Cluster::new("events").expect("it is a name");
         let storage = Directory::open_parts(data_dir, cluster, &parts).map_err(|why| why.error)?;
-        let (storage, tasks) = (Arc::new(storage), Tasks::new(on_broken));
+        let storage = Arc::new(storage);
+        let tasks = Tasks::new(on_broken);
         Self::open_with(&Context { storage, tasks, ownership: Ownership::sole() }, true)
     }
 
@@ -171,7 +178,13 @@ impl Events {
             store,
             is_closed: AtomicBool::new(false),
             running: AtomicUsize::new(0),
-            done: Arc::new(Done { recent, appended: Notify::new(), appends, events, conflicts }),
+            done: Arc::new(Completion {
+                recent,
+                appended: Notify::new(),
+                appends,
+                events,
+                conflicts,
+            }),
             writer,
             snapshots,
             retention,
@@ -284,7 +297,7 @@ impl Events {
         read: impl FnOnce(&dyn NodeStore) -> T + Send + 'static,
     ) -> Result<T, Closed> {
         let turn = Arc::clone(&self.0.pages).acquire_owned().await;
-        // The turn is over when the page is taken or dropped.
+        // The permit is returned when the page is taken or dropped.
         self.with_store(move |store| (read(store), turn)).await.map(|(page, _)| page)
     }
 
@@ -302,9 +315,9 @@ impl Events {
         let (command, searched) = self.search(store, command, may_block && is_idle).await?;
         stop_point::reach("before_event_write");
         let deletes = deletes(&command);
-        let running = Running::begin(&self.0.running);
-        // Whoever is alone writes and syncs itself, which saves two wake-ups of threads. All others
-        // share the syncs of the store's thread.
+        let running = RunningCommand::begin(&self.0.running);
+        // If no other command runs, this thread writes and syncs itself, which saves two wake-ups
+        // of threads. Concurrent commands share the syncs of the store's thread.
         if running.is_alone && may_block {
             let result = block_in_place(|| store.carry_out_searched(command, searched, now_ms()));
             self.0.done.tell(deletes, &result);
@@ -373,7 +386,8 @@ impl Events {
         Ok(Writer { upcast, ..self.0.writer.clone() })
     }
 
-    /// Stored events read otherwise from now on: a schema is new, or a subject is forgotten.
+    /// Clears the followers' cache, because stored events read differently from now on: a schema is
+    /// new, or a subject is forgotten.
     pub(super) fn refresh(&self) {
         self.recent().forget();
     }
@@ -413,7 +427,7 @@ impl Events {
 
     /// Adds the metrics.
     pub async fn register(&self, metrics: &mut Registry) {
-        let Done { recent, appends, events, conflicts, .. } = &*self.0.done;
+        let Completion { recent, appends, events, conflicts, .. } = &*self.0.done;
         for (name, help, counter) in [
             ("event_appends", "Appends to the event store", appends),
             ("events", "Events that were appended", events),
@@ -442,18 +456,18 @@ impl Events {
 }
 
 /// A command that is under way.
-struct Running<'a> {
+struct RunningCommand<'a> {
     count: &'a AtomicUsize,
     is_alone: bool,
 }
 
-impl<'a> Running<'a> {
+impl<'a> RunningCommand<'a> {
     fn begin(count: &'a AtomicUsize) -> Self {
         Self { count, is_alone: count.fetch_add(1, Relaxed) == 0 }
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for RunningCommand<'_> {
     fn drop(&mut self) {
         self.count.fetch_sub(1, Relaxed);
     }

@@ -1,5 +1,8 @@
-//! A small event store beside the users' one, for what the node itself must never lose: schemas,
-//! retention rules, and the keys of subjects. It is made by its first append.
+//! Gives access to a small internal event store beside the users' one.
+//!
+//! Schemas, retention rules and the encryption keys of subjects each have such a store, because the
+//! node must never lose them. A store is created by its first append, so a node that uses none of
+//! these features has none.
 
 use std::{fmt::Display, sync::Arc};
 
@@ -40,7 +43,8 @@ impl SideStore {
 
     /// The error of an opening that cannot use what the store holds.
     pub(super) fn damaged(&self, cause: impl Display, cure: &str) -> LogError {
-        let (name, storage) = (Part::Store(self.name), self.storage.location());
+        let name = Part::Store(self.name);
+        let storage = self.storage.location();
         LogError::Unusable {
             location: format!("the store `{name}` in {storage}"),
             cause: format!("it is damaged: {cause}"),

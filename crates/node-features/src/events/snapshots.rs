@@ -1,5 +1,8 @@
-//! Snapshots: the state that a program has computed from a stream, kept to save it time. They are a
-//! cache, and may be gone at any moment.
+//! The API for snapshots of streams. A snapshot is the state that a program has computed from a
+//! stream up to some version.
+//!
+//! The program loads it instead of reading the stream from its start. Snapshots are only a cache,
+//! and may be gone at any moment. `documents` stores them.
 
 mod documents;
 

@@ -1,5 +1,10 @@
-//! Subjects: persons whose data in events is encrypted with a key of their own, so that it can be
-//! forgotten though the events stay.
+//! Erases a person's data from events that cannot be changed, by destroying its key
+//! (crypto-shredding).
+//!
+//! A subject is a person whose data in events is encrypted with a key of their own. To forget a
+//! subject destroys that key, and then appends an event `SubjectForgotten`, so that read models
+//! delete their copies. If the node crashes between these steps, `recover` appends the event at the
+//! next start.
 
 mod cipher;
 mod keys;
@@ -59,7 +64,8 @@ impl Events {
         let wire::ForgetSubject { reason, anyway } = asked;
         check_reason(&reason)?;
         let why = serde_json::json!({ "reason": reason, "by": by }).to_string();
-        let (events, (answer, result)) = (self.clone(), oneshot::channel());
+        let events = self.clone();
+        let (answer, result) = oneshot::channel();
         self.tasks().spawn(async move {
             // The caller may have gone.
             drop(answer.send(forget(&events, name, anyway, why).await));

@@ -1,4 +1,7 @@
-//! The event stores of a node over a storage in memory.
+//! Tests `Events` without a node, mostly over a storage in memory.
+//!
+//! They cover what the node adds to the storage engine: the report of a failed store, the keys of
+//! personal data, followers, and opening and closing.
 
 use std::sync::Arc;
 

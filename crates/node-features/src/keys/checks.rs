@@ -1,4 +1,9 @@
-//! Checks requests about idempotency keys before anything of them happens.
+//! Validates requests about idempotency keys, and converts them to the types of the key's state
+//! machine.
+//!
+//! The limits and defaults of keys, leases, fingerprints and stored responses are all here.
+//! `requests.rs` calls the checks before a request reaches the machine, so an invalid request
+//! changes nothing. A "scope" here is the namespace of a key.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -75,21 +80,21 @@ pub(super) fn parts(name: &str) -> (&str, &str) {
     (scope, key)
 }
 
-/// A request that is to run.
-pub(super) struct Begun {
+/// A validated `:begin`.
+pub(super) struct CheckedBegin {
     pub begin: Begin,
     pub runs_unknown: bool,
     pub wait_ms: u64,
 }
 
-pub(super) fn begin(asked: wire::BeginKey, retention_ms: u64) -> Checked<Begun> {
+pub(super) fn begin(asked: wire::BeginKey, retention_ms: u64) -> Checked<CheckedBegin> {
     let wire::BeginKey { fingerprint, lease_ms, retain_ms, wait_ms, worker, request, .. } = asked;
     let named = |field, text: Option<String>| {
         text.map(|text| self::text(field, &text).map(|()| text.into())).transpose()
     };
     self::fingerprint(&fingerprint)?;
     let retain_ms = retain_ms.unwrap_or(retention_ms);
-    Ok(Begun {
+    Ok(CheckedBegin {
         begin: Begin {
             fingerprint: Arc::new(fingerprint),
             request: named("request", request)?,

@@ -1,4 +1,8 @@
-//! Why a request about an idempotency key was refused.
+//! The error type of requests about idempotency keys.
+//!
+//! Callers within the process match on its variants, to tell a request that is still running from
+//! one whose outcome is unknown. It is made from the refusals of the key's state machine and the
+//! errors of its log, and converts to a [`Problem`] for the API.
 
 use handfast_core::key::{Answer, End};
 use handfast_log::LogError;
@@ -101,7 +105,7 @@ impl KeyError {
     }
 }
 
-/// The end as its owner said it.
+/// The end of a run in the API's terms, which are those that a run's owner can report.
 pub(super) fn end(end: End) -> KeyEnd {
     match end {
         End::Done => KeyEnd::Done,
@@ -139,7 +143,7 @@ impl From<NotTaken> for KeyError {
     }
 }
 
-/// For reading alone.
+/// Only for errors of reads. A failed write must become [`KeyError::NotWritten`].
 impl From<LogError> for KeyError {
     fn from(error: LogError) -> Self {
         match error {

@@ -1,6 +1,8 @@
-//! Blocks of keys that come to a share, or leave it.
+//! Moves idempotency keys between the nodes of a spread cluster.
 //!
-//! To a key that is a restart: its run goes on under its token, and has its full lease again.
+//! The names of keys are hashed into blocks, and each node serves some of the blocks (its share).
+//! The share calls `adopt` when it gets blocks, and `give_up` before it hands them on. To a key, a
+//! move is like a restart: its run goes on under its token, and has its full lease again.
 
 use std::sync::Arc;
 
@@ -16,7 +18,8 @@ impl Keys {
     /// the tasks get the failure.
     #[doc(hidden)]
     pub async fn adopt(&self, members: &Members, blocks: Blocks) -> Result<(), NotTaken> {
-        let (tasks, spread) = (&self.0.context.tasks, Arc::clone(&members.spread));
+        let tasks = &self.0.context.tasks;
+        let spread = Arc::clone(&members.spread);
         let open = tasks.blocking(move || {
             let mut open = Vec::new();
             let mut add = |line: handfast_log::Line| open.push(line.name.into());

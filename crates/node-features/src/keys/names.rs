@@ -1,4 +1,8 @@
-//! The block of a key, for a node that must find its holder.
+//! Computes the block of an idempotency key: the hash bucket by which a spread cluster assigns keys
+//! to nodes.
+//!
+//! The server needs it to forward a request to the node that serves the key. The key's full name
+//! may include a keyed hash of the caller, so the computation needs the secret of the keys' log.
 
 use handfast_core::share::block;
 
@@ -9,7 +13,7 @@ use super::{Keys, checks, secret::Secret};
 pub struct KeyBlocks(Secret);
 
 impl Keys {
-    /// What finds the block of a key.
+    /// Returns a handle that computes the block of any key.
     pub fn blocks(&self) -> KeyBlocks {
         KeyBlocks(self.0.secret.clone())
     }

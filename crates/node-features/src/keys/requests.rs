@@ -1,4 +1,8 @@
-//! What callers ask of the keys. Each request is checked before anything of it happens.
+//! The API of idempotency keys, which the server's routes and the proxy call.
+//!
+//! A service begins a run of a request, renews its lease or stores a checkpoint while it works, and
+//! completes the run with its response. Operators show, list and release keys. Each method checks
+//! that this node may act and validates the request, before it asks the key's state machine.
 
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
@@ -28,7 +32,8 @@ use super::{
 const RUNNING_MAX: usize = 100_000;
 
 impl Keys {
-    /// As [`Keys::begin`], for a request that has a share of a server's capacity.
+    /// As [`Keys::begin`], for a request that counts towards a server's limit of concurrent
+    /// requests.
     ///
     /// # Errors
     /// No run has begun, or it ends with its lease.
@@ -41,7 +46,7 @@ impl Keys {
     ) -> Result<BegunKey, Problem> {
         let waits = begin.wait_ms.is_some_and(|wait_ms| wait_ms > 0);
         if waits {
-            // It may wait for a long time, and must not keep others from being served.
+            // A long poll must not keep other requests from being served.
             permit.wait()?;
         }
         let begun = self.begin(scope, key, begin).await?;
@@ -81,7 +86,7 @@ impl Keys {
                 looked => looked.map(BegunKey::Done),
             };
         }
-        let checks::Begun { begin, runs_unknown, wait_ms } =
+        let checks::CheckedBegin { begin, runs_unknown, wait_ms } =
             checks::begin(begin, self.0.retention_ms)?;
         self.0.machines.check_room(RUNNING_MAX).await?;
         let input = |request, now: Now| {
@@ -91,7 +96,8 @@ impl Keys {
         let gone = |request, now| Input::Gone { request, now };
         match self.0.machines.ask_or_leave(&name, input, gone).await? {
             Answer::Runs { token, attempt, lease_ms, points } => {
-                let (scope, owner) = (scope.into_owned(), self.0.secret.owner(&name, token));
+                let scope = scope.into_owned();
+                let owner = self.0.secret.owner(&name, token);
                 let points = view::points(points);
                 Ok(BegunKey::Running(KeyRun { scope, owner, attempt, lease_ms, points }))
             }
@@ -201,7 +207,7 @@ impl Keys {
         }
     }
 
-    /// Sends what the owner of a run says.
+    /// Verifies the run's `owner` string, and sends its input to the key's machine.
     async fn tell(
         &self,
         scope: &str,
@@ -225,7 +231,8 @@ impl Keys {
 
     /// The current state of a key, and what its last run was asked for.
     async fn find(&self, scope: &str, key: &str) -> Result<(IdempotencyKey, Begin), KeyError> {
-        let (name, now) = (checks::name(scope, key)?, self.0.machines.now());
+        let name = checks::name(scope, key)?;
+        let now = self.0.machines.now();
         let found = Arc::clone(&name);
         let found = self.0.machines.visit(move |partition| {
             partition.blocks().holds(&found).then(|| partition.look(&found))
@@ -273,13 +280,15 @@ impl Keys {
         by: &str,
     ) -> Result<IdempotencyKey, KeyError> {
         self.check_ownership().await?;
-        let (name, why) = (checks::name(scope, key)?, format!("{by}: {reason}").into());
+        let name = checks::name(scope, key)?;
+        let why = format!("{by}: {reason}").into();
         let input = |request, now| Input::Release { request, now, attempt, why };
         match self.0.machines.ask(&name, input).await? {
             Answer::Released => {
                 tracing::warn!(scope, key, reason, by, "an operator released an idempotency key");
                 match self.find(scope, key).await {
-                    // No refusal: its repetition could take the key from the next run.
+                    // The key is released, so the error must not invite a retry, which could take
+                    // the key from the next run.
                     Err(KeyError::Busy | KeyError::Stopped) => Err(KeyError::NotWritten),
                     found => Ok(found?.0),
                 }

@@ -1,4 +1,8 @@
-//! Names that others cannot make up or guess.
+//! Derives two kinds of names for idempotency keys, with an HMAC under the secret of the keys' log.
+//!
+//! A caller's hash separates the keys of different callers, without revealing their credentials.
+//! The `owner` string proves that a request comes from the worker that began a run, so that nobody
+//! else can renew or complete it.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use hmac::{Hmac, KeyInit as _, Mac as _};

@@ -1,6 +1,8 @@
-//! The keys of a node or a proxy.
+//! [`Keys`], the handle of the idempotency keys of a node or a proxy.
 //!
-//! They have a log of their own, so that they do not slow down transactions.
+//! This file opens and closes their log, and carries out the effects of their state machines:
+//! responses, timers and metrics. Keys have a log of their own, so that they do not slow down
+//! transactions. The requests are in `requests.rs`.
 
 use std::{
     collections::HashMap,
@@ -30,7 +32,7 @@ pub struct Keys(pub(super) Arc<Shared>);
 
 pub(super) struct Shared {
     pub context: Context,
-    /// There is no node that closes the context.
+    /// Whether the keys run without a node, and so must close the context themselves.
     is_standalone: bool,
     pub machines: Machines<Key, Answer>,
     pub reader: Arc<dyn LogReader>,
@@ -79,7 +81,8 @@ impl Keys {
 
     fn load(context: &Context, retention: Duration, is_standalone: bool) -> Result<Self, LogError> {
         let log = context.storage.take_log(LogName::Keys)?;
-        let (reader, secret) = (log.reader(), Secret::new(log.secret()?));
+        let reader = log.reader();
+        let secret = Secret::new(log.secret()?);
         let hold = Hold::of(&*context.storage, LogName::Keys, &*log, retention)?;
         let hold = if is_standalone { hold.without_operator() } else { hold };
         let (machines, mut recovered) =
@@ -137,7 +140,7 @@ impl Keys {
         *self.0.last_unknown.lock()
     }
 
-    /// Takes a share's word for [`Keys::last_unknown`].
+    /// Updates [`Keys::last_unknown`] with a time that a share of the cluster has reported.
     #[doc(hidden)]
     pub fn note_unknown(&self, at: Instant) {
         let mut last = self.0.last_unknown.lock();
@@ -192,7 +195,8 @@ impl Keys {
                     leases_over.inc();
                     note_unknown();
                     let (scope, key) = checks::parts(&name);
-                    let (attempt, worker) = (run.attempt, run.begin.worker.as_deref());
+                    let attempt = run.attempt;
+                    let worker = run.begin.worker.as_deref();
                     tracing::warn!(scope, key, attempt, worker, "the lease of a run is over");
                 }
             }

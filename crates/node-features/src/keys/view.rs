@@ -1,4 +1,8 @@
-//! Idempotency keys as the API shows them.
+//! Converts the state of an idempotency key to the types of the API, for `requests.rs`.
+//!
+//! The state machine's own types are stored in the log, and are kept apart from the API so that
+//! either can change alone. The machine's timestamps are in microseconds, and the API's in
+//! milliseconds.
 
 use std::sync::Arc;
 
@@ -13,7 +17,7 @@ use super::checks::parts;
 
 pub(super) fn points(points: Vec<Point>) -> Vec<wire::RecoveryPoint> {
     let shown = |Point { name, data }: Point| {
-        // It was written from a value.
+        // The text was written from a JSON value, so it parses.
         let data = serde_json::from_str(&data).unwrap_or_default();
         wire::RecoveryPoint { name: name.into(), data }
     };
@@ -77,7 +81,9 @@ fn end_name(end: End) -> &'static str {
 /// A key as a list shows it.
 pub(super) fn line(Line { name, state, changed_at_ms, .. }: Line) -> wire::IdempotencyKey {
     let (scope, key) = parts(&name);
-    let (scope, key, state) = (scope.into(), key.into(), self::state(&state));
+    let scope = scope.into();
+    let key = key.into();
+    let state = self::state(&state);
     wire::IdempotencyKey { scope, key, state, changed_at_ms, ..wire::IdempotencyKey::default() }
 }
 

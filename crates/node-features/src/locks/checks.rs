@@ -1,4 +1,8 @@
-//! Checks requests for locks before anything of them happens.
+//! Validates requests for locks, and converts them to the types of the lock's state machine.
+//! `requests.rs` calls the checks first, so an invalid request changes nothing.
+//!
+//! This file also writes and parses the id of a lease. The id includes a digest with a secret, so
+//! that only the holder can renew or release the lease.
 
 use std::sync::Arc;
 

@@ -1,4 +1,8 @@
-//! What callers ask of the locks. Each request is checked before anything of it happens.
+//! The API of locks, which the server's routes call.
+//!
+//! Applications acquire, renew and release leases; operators show and list locks, and take them
+//! away. Each method checks the token's scope and that this node may act, and validates the
+//! request, before it asks the lock's state machine.
 
 use handfast_core::lock::{Answer, End, Input};
 use handfast_node_base::{
@@ -40,7 +44,7 @@ impl Locks {
         let (wanted, wait_ms) = checks::acquire(wanted)?;
         self.check_hold()?;
         if wait_ms > 0 {
-            // It may wait for a long time, and must not keep others from being served.
+            // A long wait must not keep other requests from being served.
             permit.wait()?;
         }
         let answer = self.ask_for(&name, wanted, wait_ms).await?;
@@ -78,7 +82,8 @@ impl Locks {
         problem
     }
 
-    /// Refuses to grant locks while others may have got them in a time that is lost.
+    /// Refuses to grant locks after a restore or data loss, since the lost records may have granted
+    /// them to others.
     #[doc(hidden)]
     pub fn check_hold(&self) -> Result<(), Problem> {
         match self.hold().is_on() {
@@ -109,7 +114,8 @@ impl Locks {
         let input = |request, now| Input::Renew { request, now, token, ttl_ms };
         match self.machines().ask(&lock, input).await? {
             Answer::Renewed { left_ms: ttl_ms } => {
-                let (lease, lock) = (lease.into(), lock.as_ref().into());
+                let lease = lease.into();
+                let lock = lock.as_ref().into();
                 Ok(wire::Lease { lease, lock, token, ttl_ms, waited_ms: 0 })
             }
             other => Err(not_held(&lock, other)),
@@ -132,14 +138,16 @@ impl Locks {
         }
         leases.iter().try_for_each(|lease| self.check_lease("leases", lease))?;
         let ttl_ms = checks::ttl(ttl_ms)?;
-        let (mut done, mut sent) = (wire::RenewedLeases::default(), Vec::new());
+        let mut done = wire::RenewedLeases::default();
+        let mut sent = Vec::new();
         for lease in leases {
             match LeaseId::parse(&lease, self.secret()) {
                 Ok(LeaseId { token, lock }) => {
                     let input = |request, now| Input::Renew { request, now, token, ttl_ms };
                     sent.push((lease, self.machines().send(&lock, input)));
                 }
-                // Its log is gone, or it is another node's. The others must be renewed anyway.
+                // The lease is from a lost log, or from another node. The other leases must be
+                // renewed anyway.
                 Err(_) => drop(done.lost.insert(lease, "unknown".into())),
             }
         }
@@ -190,14 +198,17 @@ impl Locks {
     ) -> Result<wire::Lock, Problem> {
         self.scope().check_name("name", name)?;
         self.ownership().check().await?;
-        let (lock, reason) = (checks::name(name)?, needed_reason(reason)?);
-        let (why, who) = (reason.as_str().into(), by.into());
+        let lock = checks::name(name)?;
+        let reason = needed_reason(reason)?;
+        let why = reason.as_str().into();
+        let who = by.into();
         let input = |request, now| Input::TakeAway { request, now, only, reason: why, by: who };
         match self.machines().ask(&lock, input).await? {
             Answer::TakenAway { tokens } => {
                 tracing::warn!(lock = name, ?tokens, reason, by, "an operator took a lock away");
                 self.holders().forget(name, &tokens);
-                // No refusal: its repetition could take the lock from the next holder.
+                // The lock is taken away, so the error must not invite a retry, which could take it
+                // from the next holder.
                 self.state(name).await.map_err(|why| {
                     let detail = format!("the lock was taken away, but then: {}", why.line());
                     Problem::new(&codes::NOT_WRITTEN, detail).cure("Check who holds the lock now.")
@@ -218,7 +229,8 @@ impl Locks {
     }
 
     async fn state(&self, name: &str) -> Result<wire::Lock, Problem> {
-        let (lock, now) = (checks::name(name)?, self.machines().now());
+        let lock = checks::name(name)?;
+        let now = self.machines().now();
         let found = self.machines().visit(move |partition| partition.look(&lock)).await?;
         let (saved, live) = found.map_err(|_| NotAsked::Damaged)?.unwrap_or_default();
         Ok(scope::lock(view::shown(name, &saved, &live, now), self.scope()))
@@ -251,7 +263,8 @@ impl Locks {
     /// The node cannot answer now.
     pub async fn waits(&self) -> Result<wire::LockWaits, Problem> {
         self.ownership().check().await?;
-        let (locks, now) = (self.clone(), self.machines().now());
+        let locks = self.clone();
+        let now = self.machines().now();
         let waits = self.machines().visit(move |partition| {
             let mut names = locks.waiting().locks();
             names.retain(|name| locks.scope().has_name(name));

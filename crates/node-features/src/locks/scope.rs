@@ -1,4 +1,8 @@
-//! Removes from the answers about a token's own locks what is outside its scope.
+//! Hides the ids of other teams' transactions in responses about locks.
+//!
+//! An API token with a scope may see a lock whose holders or waiters are transactions outside that
+//! scope. `requests.rs` passes each such response through here, which replaces those ids with a
+//! placeholder.
 
 use handfast_node_base::platform::scope::{HIDDEN, Scope};
 use handfast_wire as wire;

@@ -1,6 +1,8 @@
-//! The locks of a node: their partition, their callers, and who waits for whom.
+//! [`Locks`], the handle of a node's distributed locks.
 //!
-//! Locks have a log of their own, so that many locks do not slow down transactions.
+//! This file opens and closes their log, sends requests to their state machines, and carries out
+//! the machines' effects: responses, timers and the search for deadlocks. Locks have a log of their
+//! own, so that many locks do not slow down transactions. The API's requests are in `requests.rs`.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -44,7 +46,7 @@ pub struct Locks(Arc<Shared>, Scope);
 
 struct Shared {
     context: Context,
-    /// There is no node that closes the context.
+    /// Whether the locks run without a node, and so must close the context themselves.
     is_standalone: bool,
     machines: Machines<Lock, Answer>,
     waits: Mutex<Waits>,
@@ -104,8 +106,8 @@ impl Locks {
             waiting: Gauge::default(),
         };
         let locks = Self(Arc::new(shared), Scope::ALL);
-        // As long as a request must be recognised. Tokens rise all the same when a lock is
-        // forgotten, since the clock never goes back.
+        // A lock's records are kept at least as long as a repeated request must be recognised.
+        // Tokens rise all the same when a lock is forgotten, since the clock never goes back.
         let retention = retention.max(Duration::from_micros(REMEMBERED_US));
         let for_effects = locks.clone();
         let on_effects = move |partition: &mut _, effects| for_effects.dispatch(partition, effects);
@@ -186,8 +188,9 @@ impl Locks {
 
     /// Releases a lease without waiting for the answer.
     pub(super) fn release_later(&self, lock: &Arc<str>, token: u64) {
-        // No caller has this request.
-        let (request, now) = (RequestId(0), self.machines().now());
+        // No caller waits under this request id.
+        let request = RequestId(0);
+        let now = self.machines().now();
         self.machines().tell(lock, Input::Release { request, now, token });
     }
 
@@ -197,7 +200,8 @@ impl Locks {
         lock: &Arc<str>,
         place: usize,
     ) -> Result<wire::LockHeld, NotAsked> {
-        let (name, now) = (Arc::clone(lock), self.machines().now());
+        let name = Arc::clone(lock);
+        let now = self.machines().now();
         let held = self.machines().visit(move |partition| view::held(partition, &name, place, now));
         Ok(held.await?)
     }

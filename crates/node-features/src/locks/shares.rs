@@ -1,5 +1,10 @@
-//! The calls by which shares take and release the locks of their transactions, as the owner answers
-//! them. The owner releases none by itself: only the holder of a gid knows whether it runs.
+//! The internal calls by which the other nodes of a cluster take, release and list the locks of
+//! their transactions, and the handlers of these calls.
+//!
+//! In a spread cluster, every server runs a part of the transactions, called its share, but only
+//! the owner node has the locks. The owner releases none by itself, because only the node that
+//! serves a transaction's id knows whether it still runs. Lists are paged by block, the hash bucket
+//! of that id.
 
 use std::{sync::Arc, time::Duration};
 
@@ -36,7 +41,7 @@ pub enum Took {
     Deadlock(String),
     Busy(Arc<str>),
     Damaged(Arc<str>),
-    /// The owner is going. Its successor may find some of the locks granted.
+    /// The owner is stopping or handing over. Its successor may find some of the locks granted.
     Interrupted,
 }
 
@@ -118,7 +123,8 @@ impl Call for ListLocks {
 impl ListLocks {
     pub async fn at(self, locks: &Locks) -> Result<Listed, Problem> {
         locks.ownership().check().await?;
-        let (all, is_on_hold) = (locks.holders().lock(), locks.hold().is_on());
+        let all = locks.holders().lock();
+        let is_on_hold = locks.hold().is_on();
         let (held, rest) = match self {
             Self::Of(gid) => {
                 (Vec::from_iter(all.get(&gid).map(|held| (gid, held.clone()))), Blocks::NONE)

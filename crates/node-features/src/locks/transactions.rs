@@ -1,6 +1,8 @@
-//! Locks that transactions hold: from before their first branch until they have ended everywhere.
+//! Takes and releases the locks that a transaction names, for the coordinator. The transaction
+//! holds them from before its first branch until it has ended at every resource.
 //!
-//! They have no TTL. The log of locks says who holds them, so that they outlast a restart.
+//! Such locks have no TTL, since they must not expire while a branch is in doubt. The log of locks
+//! records who holds them, so that they outlast a restart.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -25,19 +27,21 @@ pub struct Held {
     pub asker: Asker,
 }
 
-/// Who has asked for the locks of a transaction. The name of the request keeps it in the log.
+/// Identifies the start of a node, or the attempt of a cluster's share, that has asked for a
+/// transaction's locks. It is encoded in the name of the request, and so is stored in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct Asker {
     /// The start of the node, or the epoch of the share.
     pub epoch: u32,
-    /// Which try of that share it is; 0 without shares.
+    /// The number of the attempt within that share; 0 without shares.
     pub number: u64,
 }
 
 impl Asker {
     fn new_request(self) -> Box<str> {
-        let (Self { epoch, number }, id) = (self, uuid::Uuid::now_v7());
+        let Self { epoch, number } = self;
+        let id = uuid::Uuid::now_v7();
         if number == 0 { format!("{epoch}.{id}") } else { format!("{epoch}.{id}.{number}") }.into()
     }
 
@@ -67,7 +71,7 @@ pub enum Refused {
     /// Others hold it.
     #[error("lock {:?} is held{}", .0.name, by(.0))]
     Held(wire::LockHeld),
-    /// It gave way to end a deadlock.
+    /// The request was chosen as the victim of a deadlock.
     #[error("owners wait for each other: {0}")]
     Deadlock(String),
     /// Too many wait for it, or the node is stopping.
@@ -117,7 +121,8 @@ impl Locks {
         names.sort_unstable();
         names.dedup();
         let first = names.first().cloned().unwrap_or_default();
-        let (until, (done, taking)) = (Instant::now() + wait, oneshot::channel());
+        let until = Instant::now() + wait;
+        let (done, taking) = oneshot::channel();
         self.tasks().spawn_unboxed(async move { drop(done.send(taken.fill(names, until).await)) });
         // The task ends early only if the node closes. It outlasts a store that is down.
         let taken = self.ownership().unless_down(taking).await;
@@ -168,7 +173,8 @@ impl Locks {
 
 impl Taken {
     async fn fill(mut self, names: Vec<Arc<str>>, until: Instant) -> Result<Self, Refused> {
-        let (mut requests, mut has_waited) = (Vec::new(), false);
+        let mut requests = Vec::new();
+        let mut has_waited = false;
         for lock in names {
             let left = until.saturating_duration_since(Instant::now());
             let wanted = Wanted {
@@ -238,7 +244,9 @@ impl Holders {
         for (lock, saved) in locks {
             for lease in saved.leases.iter().filter(|lease| lease.wanted.ttl_ms.is_none()) {
                 let Wanted { owner: gid, request, .. } = &lease.wanted;
-                let (lock, token, asker) = (Arc::clone(lock), lease.token, Asker::of(request));
+                let lock = Arc::clone(lock);
+                let token = lease.token;
+                let asker = Asker::of(request);
                 held.entry(gid.clone()).or_default().push(Held { lock, token, asker });
             }
         }

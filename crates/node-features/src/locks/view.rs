@@ -1,4 +1,9 @@
-//! Locks as the API shows them.
+//! Converts the state of locks to the types of the API: holders, queues, history, and who waits for
+//! whom.
+//!
+//! The state machine's own types are stored in the log, and are kept apart from the API so that
+//! either can change alone. `Saved` is a lock's durable state, and `Live` is its state in memory.
+//! Long queues are cut off, to limit the size of a response.
 
 use std::{collections::BTreeSet, sync::Arc};
 

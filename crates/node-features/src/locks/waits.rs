@@ -1,8 +1,10 @@
-//! Who waits for whom, over all locks, and deadlocks among them.
+//! Detects deadlocks among locks, with a wait-for graph. The state machine of a lock sees only that
+//! lock, so `service.rs` reports every wait here, and refuses the request that is chosen as the
+//! victim.
 //!
-//! An owner does one thing at a time. So owners are in a deadlock if each of them waits for a lock
-//! that the next one holds. A wait of an owner for itself is none: several tasks may share its
-//! name.
+//! An owner is assumed to do one thing at a time, so owners are in a deadlock if each waits for a
+//! lock that the next one holds. An owner that waits for itself is no deadlock, because several
+//! tasks may share its name.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -27,7 +29,7 @@ pub(super) struct Waits(BTreeSet<Entry>);
 pub(super) struct Cycle {
     pub(super) lock: Arc<str>,
     pub(super) waiter: Box<str>,
-    /// For people.
+    /// A description of the cycle, for the log and the error.
     pub(super) text: String,
 }
 
@@ -78,9 +80,12 @@ impl Waits {
         (first, lock, request): &Entry,
         leases: impl Fn(&str) -> Option<&'a Vec<Lease>>,
     ) -> Option<(Entry, String)> {
-        let (owner, lock, request) = (first.clone(), Arc::clone(lock), request.clone());
+        let owner = first.clone();
+        let lock = Arc::clone(lock);
+        let request = request.clone();
         let mut steps = vec![Step { owner, lock, request, token: 0, before: None }];
-        let (mut seen, mut at) = (HashSet::new(), 0);
+        let mut seen = HashSet::new();
+        let mut at = 0;
         while let Some(step) = steps.get(at) {
             let mut next = Vec::new();
             let leases = leases(&step.lock).into_iter().flatten();

@@ -1,5 +1,7 @@
-//! Recognises the variables that Kubernetes sets for services, whose names may begin with
-//! `handfast`. They are no settings, and no mistakes either.
+//! Recognises the environment variables that Kubernetes sets for each service.
+//!
+//! If a service's name begins with `handfast`, they look like our settings. `layers.rs` skips them,
+//! instead of reporting them as unknown settings.
 
 const PROTOCOLS: [&str; 3] = ["tcp", "udp", "sctp"];
 

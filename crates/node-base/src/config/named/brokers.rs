@@ -1,4 +1,8 @@
-//! Checks the settings of a broker, and the destinations that settings name there.
+//! Validates the settings of a resource that is a message broker, for `named.rs`.
+//!
+//! It refuses settings that do not apply to brokers, and checks the destinations that other
+//! settings name at this broker. So a mistake shows when the configuration is loaded, and not at
+//! the first message.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
-//! The settings of a service that Handfast adapts to: its rate, its responses and its tokens.
+//! Reads the settings with which Handfast calls an HTTP service that was not written for it.
+//!
+//! They give the service's rate limit, the meaning of its responses, which headers are secret, and
+//! where OAuth 2 tokens are fetched. `named.rs` stores the result with the resource.
 
 use std::time::Duration;
 

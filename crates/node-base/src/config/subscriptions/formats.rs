@@ -1,4 +1,8 @@
-//! The settings for the formats of other people's messages.
+//! Reads the settings with which a subscription exchanges messages with systems that have formats
+//! of their own.
+//!
+//! `Attributes` says where an incoming message has attributes such as its id and type. `Relayed`
+//! says how the messages that the subscription publishes are written.
 
 use handfast_saga::check_header_names;
 use handfast_wire::{MessageFormat, template::constant};

@@ -1,7 +1,8 @@
-//! Finds subscriptions that would feed themselves.
+//! Finds subscriptions that would read their own output, directly or through others, and so pass a
+//! message around for ever. It runs when the configuration is loaded.
 //!
-//! Appending and publishing keep a message's type. So there is a loop if one type passes all
-//! subscriptions of a circle.
+//! Appending and publishing keep a message's type. So there is a loop if one type passes the
+//! filters of all subscriptions in a cycle.
 
 use super::{Action, Subscription};
 

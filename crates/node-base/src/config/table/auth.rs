@@ -1,4 +1,8 @@
-//! The settings of tokens and of single sign-on.
+//! Declares the settings of API tokens and of single sign-on, each with its key, kind, default and
+//! description.
+//!
+//! They are a part of the table in `table.rs`, by which values are validated and docs/settings.md
+//! is generated.
 
 use super::{Kind, Setting, choice, count, joined, secret, switch, text};
 

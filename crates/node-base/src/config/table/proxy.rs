@@ -1,4 +1,7 @@
-//! The settings of the outbound proxy.
+//! Declares the settings of the outbound proxy, each with its key, kind, default and description.
+//!
+//! They are a part of the table in `table.rs`, by which values are validated and docs/settings.md
+//! is generated.
 
 use super::{Setting, secret, text};
 

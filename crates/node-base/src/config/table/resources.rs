@@ -1,4 +1,8 @@
-//! The settings of resources.
+//! Declares the settings of resources (databases, shards, services and brokers), each with its key,
+//! kind, default and description.
+//!
+//! They are a part of the table in `table.rs`, by which values are validated and docs/settings.md
+//! is generated.
 
 use super::{DAY_MS, Setting, TLS_MODES, choice, number, secret, switch, text};
 

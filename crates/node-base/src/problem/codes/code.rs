@@ -1,4 +1,8 @@
-//! One entry of the table of codes.
+//! Defines `Code`, one entry of the table of error codes.
+//!
+//! Clients match on its name, which never changes. Its texts are both sent in responses and printed
+//! in docs/errors.md, so the two cannot differ. The "cure" tells the user what to do, and a
+//! response may leave out a clause of it that does not apply.
 
 use super::passing;
 

@@ -1,4 +1,6 @@
-//! Codes of the event store.
+//! The error codes of the event store, each with its HTTP status, title, cause and remedy.
+//!
+//! They are a part of the table in `codes.rs`, from which responses and docs/errors.md are made.
 
 use super::{Code, codes};
 

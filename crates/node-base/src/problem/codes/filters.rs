@@ -1,4 +1,7 @@
-//! Codes of filters, and of the labels by which they select.
+//! The error codes for filters, and for the labels by which filters select.
+//!
+//! Each has its HTTP status, title, cause and remedy. They are a part of the table in `codes.rs`,
+//! from which responses and docs/errors.md are made.
 
 use super::{Code, codes};
 

@@ -1,4 +1,8 @@
-//! The codes of nodes that pass requests on to the owner of their cluster.
+//! The error codes of a node that forwards a request to the owner of its cluster, the node that
+//! does the work.
+//!
+//! Each has its HTTP status, title, cause and remedy. They are a part of the table in `codes.rs`,
+//! from which responses and docs/errors.md are made.
 
 use super::{Code, codes};
 

@@ -1,4 +1,6 @@
-//! Codes of consumer groups.
+//! The error codes of consumer groups, each with its HTTP status, title, cause and remedy.
+//!
+//! They are a part of the table in `codes.rs`, from which responses and docs/errors.md are made.
 
 use super::{Code, codes};
 

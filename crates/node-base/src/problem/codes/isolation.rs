@@ -1,4 +1,8 @@
-//! The codes of snapshots, cuts and serializable transactions.
+//! The error codes of isolation across resources: snapshots, cuts (consistent points in all
+//! databases) and serializable transactions.
+//!
+//! Each has its HTTP status, title, cause and remedy. They are a part of the table in `codes.rs`,
+//! from which responses and docs/errors.md are made.
 
 use super::{Code, codes};
 

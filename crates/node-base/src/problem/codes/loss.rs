@@ -1,4 +1,7 @@
-//! Codes of a node that has lost data.
+//! The error code of a node that has lost data, and refuses work until an operator lets it resume.
+//!
+//! The entry has its HTTP status, title, cause and remedy. It is a part of the table in `codes.rs`,
+//! from which responses and docs/errors.md are made.
 
 use super::{Code, codes};
 

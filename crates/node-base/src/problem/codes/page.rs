@@ -1,4 +1,7 @@
-//! The page of all codes.
+//! Generates docs/errors.md from the table of error codes.
+//!
+//! Every error response links to its code on that page. Generating the page keeps it the same as
+//! the texts that the node sends.
 
 use std::fmt::Write as _;
 

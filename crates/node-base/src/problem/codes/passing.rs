@@ -1,4 +1,8 @@
-//! Which problems may pass by themselves.
+//! Lists the error codes whose cause is transient, so that the same request may succeed later.
+//!
+//! `Code::retryable` reads the list, and responses report the result as `retryable`, by which
+//! clients decide whether to retry. Codes with the status 503 are always retryable, and need no
+//! entry.
 
 /// Codes of problems that may pass by themselves.
 pub(super) const PASSING: &[&str] = &[

@@ -1,4 +1,8 @@
-//! Codes of tokens with a scope.
+//! The error codes for API tokens with a scope, which limits the names and resources that they may
+//! use.
+//!
+//! Each has its HTTP status, title, cause and remedy. They are a part of the table in `codes.rs`,
+//! from which responses and docs/errors.md are made.
 
 use super::{Code, codes};
 

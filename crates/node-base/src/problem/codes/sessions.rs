@@ -1,5 +1,8 @@
-//! Codes of session branches, of services that join a transaction, and of the locks that
-//! serializable branches take.
+//! The error codes of session branches (which run on the application's own connection), of services
+//! that join a transaction, and of the locks that serializable branches take.
+//!
+//! Each has its HTTP status, title, cause and remedy. They are a part of the table in `codes.rs`,
+//! from which responses and docs/errors.md are made.
 
 use super::{Code, codes};
 

@@ -1,4 +1,8 @@
-//! Codes of a cluster's store.
+//! The error code for an outage of a cluster's store, the database that holds the state of its
+//! nodes.
+//!
+//! The entry has its HTTP status, title, cause and remedy. It is a part of the table in `codes.rs`,
+//! from which responses and docs/errors.md are made.
 
 use super::{Code, codes};
 

@@ -1,4 +1,7 @@
-//! Codes of waits, conditions, replies and SQL steps.
+//! The error codes of a saga's waits, conditions, replies and SQL steps.
+//!
+//! Each has its HTTP status, title, cause and remedy. They are a part of the table in `codes.rs`,
+//! from which responses and docs/errors.md are made.
 
 use super::{Code, codes};
 

@@ -1,7 +1,8 @@
-//! Whether events wait for a group, since when, and whether it has a worker.
+//! Finds the oldest event that a consumer group has not handled, and remembers when each group last
+//! had a worker. `concerns.rs` needs both to report groups that are behind.
 //!
-//! The lag does not tell: it includes the events that the group filters out, and a group reads
-//! only while a worker waits.
+//! The group's lag cannot be used for that: it includes the events that the group filters out, and
+//! a group reads the store only while a worker waits.
 
 use std::{
     collections::HashMap,
@@ -25,7 +26,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// After this time, each group gets only one read. The next search continues there.
 const SEARCH_FOR: Duration = Duration::from_millis(250);
 
-/// By the names of groups that exist.
+/// The last worker and the progress of the search, by the name of each existing group.
 #[derive(Default)]
 pub(super) struct Backlogs {
     /// When a worker last got an answer.
@@ -38,7 +39,7 @@ pub(super) struct Backlogs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NextEvent {
     None,
-    /// When it was appended.
+    /// The time at which the event was appended, in milliseconds.
     At(u64),
     /// The search has not ended, or has failed.
     Unknown,
@@ -66,7 +67,8 @@ impl Backlogs {
     ) -> NextEvent {
         let known = self.searched.lock().get(name).copied().filter(|(id, _)| *id == group.id);
         let mut after = known.map_or(position, |(_, to)| to.max(position));
-        let (filter, last) = (keys::filter(&group.settings, None), store.last_position());
+        let filter = keys::filter(&group.settings, None);
+        let last = store.last_position();
         let next = loop {
             let mut found = None;
             let looked = store.read(after, &filter, 1, &mut |event| {
@@ -103,7 +105,8 @@ impl Groups {
             };
             names.into_iter().filter_map(position).collect::<Vec<_>>()
         });
-        let (positions, groups) = (positions.await.map_err(NotAsked::from)?, self.clone());
+        let positions = positions.await.map_err(NotAsked::from)?;
+        let groups = self.clone();
         let found = self.0.events.with_store(move |store| {
             let until = Instant::now() + SEARCH_FOR;
             let next = |(name, group, position): (Arc<str>, Arc<Group>, Position)| {

@@ -1,4 +1,8 @@
-//! Reads the events that workers get.
+//! Reads the full events that a consumer group hands to a worker.
+//!
+//! The group's state machine knows only the position, key and size of each event. So after it has
+//! granted a lease, `service.rs` fetches the events here, upcast and with their personal data.
+//! Positions that are close together are fetched with one read.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -12,12 +16,12 @@ use handfast_wire::StoredEvent;
 
 use crate::events::reading::text::{Text, Writer};
 
-/// Events that are not wanted are read along if there are at most so many in between.
+/// Positions that are at most this far apart are fetched with one read of the store.
 const GAP_MAX: Position = 32;
 
 /// Why events cannot be handed out.
 pub(super) struct Unreadable {
-    /// Those up to this position can.
+    /// The events up to this position are readable.
     pub after: Position,
     pub problem: Problem,
 }
@@ -28,7 +32,8 @@ pub(super) fn read(
     writer: &Writer,
     positions: &[Position],
 ) -> Result<BTreeMap<Position, StoredEvent>, Box<Unreadable>> {
-    let (mut found, mut text) = (BTreeMap::new(), writer.text());
+    let mut found = BTreeMap::new();
+    let mut text = writer.text();
     let is_near = |a: &Position, b: &Position| b - a <= GAP_MAX;
     for near in positions.chunk_by(is_near) {
         let (Some(first), Some(last)) = (near.first(), near.last()) else { continue };
@@ -48,7 +53,7 @@ pub(super) fn read(
             after = match read {
                 Ok(to) if to == after => break,
                 Ok(to) => to,
-                // Other damaged events hold nobody up.
+                // Damaged events that are not in the lease are skipped.
                 Err(ReadError::Damaged { next: Some(next), .. }) if !is_wanted(next) => next - 1,
                 Err(error) => return Err(Box::new(Unreadable { after, problem: error.into() })),
             };
@@ -61,7 +66,7 @@ pub(super) fn read(
     found.into_iter().map(written).collect()
 }
 
-/// About how long events are as JSON.
+/// The approximate size of the events as JSON, in bytes.
 pub(super) fn length<'a>(events: impl Iterator<Item = &'a StoredEvent>) -> usize {
     let json =
         |event: &'a StoredEvent| event.personal.values().chain([&event.data, &event.metadata]);

@@ -1,4 +1,8 @@
-//! Checks requests about consumer groups before anything of them happens.
+//! Validates requests about consumer groups, and converts them to the types of the group's state
+//! machine.
+//!
+//! The limits and defaults of names, leases, batches and retries are all here. The checks run
+//! before a request reaches the machine, so an invalid request changes nothing.
 
 use std::sync::Arc;
 
@@ -38,7 +42,7 @@ const LIMIT_MAX: usize = 1_000;
 
 type Checked<T> = Result<T, Problem>;
 
-pub(super) fn wrong<T>(why: impl Into<String>) -> Checked<T> {
+pub(super) fn invalid_request<T>(why: impl Into<String>) -> Checked<T> {
     Err(Problem::new(&codes::BAD_GROUP, why))
 }
 
@@ -46,11 +50,13 @@ pub(super) fn wrong<T>(why: impl Into<String>) -> Checked<T> {
 pub(super) fn name(name: &str) -> Checked<Arc<str>> {
     match check_name(SubscriptionStore::without_spare_suffix(name)) {
         // Most clients and proxies change such paths, so they would name another group.
-        Ok(()) if matches!(name, "." | "..") => wrong(format!("a group cannot be called {name:?}")),
+        Ok(()) if matches!(name, "." | "..") => {
+            invalid_request(format!("a group cannot be called {name:?}"))
+        }
         Ok(()) => Ok(name.into()),
         Err(why) => {
             let shown: String = name.chars().take(64).collect();
-            wrong(format!("a group cannot be called {shown:?}: {why}"))
+            invalid_request(format!("a group cannot be called {shown:?}: {why}"))
         }
     }
 }
@@ -62,17 +68,20 @@ pub(super) fn settings(settings: GroupSettings, last: Position) -> Checked<(Sett
     let items = vec![Item { types, tags }];
     if let Err(invalid) = check_query("", &Query { items: items.clone() }) {
         let part = invalid.field.rsplit_once('.').map_or("tags", |(_, part)| part);
-        return wrong(format!("`{part}` {}", invalid.why));
+        return invalid_request(format!("`{part}` {}", invalid.why));
     }
     if prefix.len() > NAME_BYTES_MAX {
-        return wrong(format!("`prefix` is longer than {NAME_BYTES_MAX} bytes"));
+        return invalid_request(format!("`prefix` is longer than {NAME_BYTES_MAX} bytes"));
     }
     let (from, after) = match from {
         GroupStart::Start => (First::Start, 0),
         GroupStart::End => (First::End, last),
         GroupStart::Position(at) if (1..=last + 1).contains(&at) => (First::At(at), at - 1),
         GroupStart::Position(at) => {
-            return wrong(format!("`from` is {at}; the next event gets position {}", last + 1));
+            return invalid_request(format!(
+                "`from` is {at}; the next event gets position {}",
+                last + 1
+            ));
         }
     };
     let boxed = |names: Vec<String>| names.into_iter().map(Into::into).collect();
@@ -92,12 +101,14 @@ pub(super) fn settings(settings: GroupSettings, last: Position) -> Checked<(Sett
 fn key_tag(key: GroupKey) -> Checked<Option<Box<str>>> {
     match key {
         GroupKey::Stream => Ok(None),
-        GroupKey::Tag(tag) if tag.is_empty() || tag.len() > NAME_BYTES_MAX => {
-            wrong(format!("`key.tag` has {} bytes; the range is 1 to {NAME_BYTES_MAX}", tag.len()))
-        }
+        GroupKey::Tag(tag) if tag.is_empty() || tag.len() > NAME_BYTES_MAX => invalid_request(
+            format!("`key.tag` has {} bytes; the range is 1 to {NAME_BYTES_MAX}", tag.len()),
+        ),
         // Such a tag could not be told from the stream of an event without a tag.
         GroupKey::Tag(tag) if tag.starts_with(STREAM) || STREAM.starts_with(&tag) => {
-            wrong(format!("`key.tag` is {tag:?}; tags that begin with `{STREAM}` cannot be keys"))
+            invalid_request(format!(
+                "`key.tag` is {tag:?}; tags that begin with `{STREAM}` cannot be keys"
+            ))
         }
         GroupKey::Tag(tag) => Ok(Some(tag.into())),
     }
@@ -105,13 +116,15 @@ fn key_tag(key: GroupKey) -> Checked<Option<Box<str>>> {
 
 fn retry(GroupRetry { attempts, first_ms, cap_ms, then }: GroupRetry) -> Checked<Retry> {
     if !(1..=ATTEMPTS_MAX).contains(&attempts) {
-        return wrong(format!("`retry.attempts` is {attempts}; the range is 1 to {ATTEMPTS_MAX}"));
+        return invalid_request(format!(
+            "`retry.attempts` is {attempts}; the range is 1 to {ATTEMPTS_MAX}"
+        ));
     }
     within("retry.first_ms", first_ms, (0, PAUSE_MS_MAX))?;
     within("retry.cap_ms", cap_ms, (0, PAUSE_MS_MAX))?;
     // The default is simply capped.
     if first_ms > cap_ms && first_ms != GroupRetry::default().first_ms {
-        return wrong(format!(
+        return invalid_request(format!(
             "`retry.first_ms` is {first_ms}, but no pause is longer than `retry.cap_ms`, {cap_ms}"
         ));
     }
@@ -123,11 +136,11 @@ pub(super) fn take(take: TakeEvents, now: Now, last: Position) -> Checked<Waitin
     let TakeEvents { worker, limit, wait_ms, lease_ms, request, .. } = take;
     let limit = limit.unwrap_or(EVENTS_DEFAULT);
     if !(1..=EVENTS_MAX).contains(&limit) {
-        return wrong(format!("`limit` is {limit}; the range is 1 to {EVENTS_MAX}"));
+        return invalid_request(format!("`limit` is {limit}; the range is 1 to {EVENTS_MAX}"));
     }
     let wait_ms = within("wait_ms", wait_ms.unwrap_or(0), (0, WAIT_MS_MAX))?;
     Ok(Waiting {
-        // The machine's caller sets it.
+        // The id is set when the request is sent to the machine.
         request: RequestId(0),
         name: request.map(|request| text("request", request)).transpose()?,
         worker: text("worker", worker)?,
@@ -141,7 +154,7 @@ pub(super) fn take(take: TakeEvents, now: Now, last: Position) -> Checked<Waitin
 /// Reads the name of a lease.
 pub(super) fn lease(lease: &str) -> Checked<u64> {
     let token = lease.parse().ok().filter(|token: &u64| token.to_string() == lease);
-    token.map_or_else(|| wrong("`lease` is not a lease that `:take` returned"), Ok)
+    token.map_or_else(|| invalid_request("`lease` is not a lease that `:take` returned"), Ok)
 }
 
 /// The reason of a failure. It may be an error's whole text, so it is shortened, not refused.
@@ -157,17 +170,17 @@ pub(super) fn failure(mut reason: String) -> Box<str> {
 pub(super) fn limit(limit: Option<usize>) -> Checked<usize> {
     match limit.unwrap_or(100) {
         limit @ 1..=LIMIT_MAX => Ok(limit),
-        limit => wrong(format!("`limit` is {limit}; the range is 1 to {LIMIT_MAX}")),
+        limit => invalid_request(format!("`limit` is {limit}; the range is 1 to {LIMIT_MAX}")),
     }
 }
 
 fn text(field: &str, text: String) -> Checked<Box<str>> {
     match text.len() {
         length if length > TEXT_BYTES_MAX => {
-            wrong(format!("`{field}` has {length} bytes; the limit is {TEXT_BYTES_MAX}"))
+            invalid_request(format!("`{field}` has {length} bytes; the limit is {TEXT_BYTES_MAX}"))
         }
         _ if text.contains(char::is_control) => {
-            wrong(format!("`{field}` holds a control character"))
+            invalid_request(format!("`{field}` holds a control character"))
         }
         _ => Ok(text.into()),
     }
@@ -176,6 +189,6 @@ fn text(field: &str, text: String) -> Checked<Box<str>> {
 fn within(field: &str, ms: u64, (min, max): (u64, u64)) -> Checked<u64> {
     match (min..=max).contains(&ms) {
         true => Ok(ms),
-        false => wrong(format!("`{field}` is {ms}; the range is {min} to {max}")),
+        false => invalid_request(format!("`{field}` is {ms}; the range is {min} to {max}")),
     }
 }

@@ -1,4 +1,7 @@
-//! The groups that are behind, for the overview.
+//! Decides which consumer groups the operator's overview reports as behind.
+//!
+//! A group is behind if it has events to handle and no worker, or if its next event has waited for
+//! more than a minute. Each such group becomes a `Concern`, which is one entry of the overview.
 
 use handfast_node_base::problem::Problem;
 use handfast_runtime::now_ms;
@@ -6,7 +9,7 @@ use handfast_wire::{Concern, ConcernKind, ConsumerGroup};
 
 use super::{Groups, backlog::NextEvent};
 
-/// An event is late if it waits for longer.
+/// An event that has waited for longer than this makes its group count as behind.
 const LATE_AFTER_MS: u64 = 60_000;
 
 impl Groups {
@@ -22,7 +25,8 @@ impl Groups {
         let groups = || groups.iter().filter(|group| group.trouble.is_none());
         let lagging = groups().filter(|group| group.lag > group.broker_lag.unwrap_or(0));
         let next = self.next_events(lagging.map(|group| (*group.name).into()).collect()).await?;
-        let (mut concerns, mut unknown) = (Vec::new(), Vec::new());
+        let mut concerns = Vec::new();
+        let mut unknown = Vec::new();
         for group in groups() {
             let in_store = match next.get(&*group.name) {
                 // A new group is not late for the time before it was created.

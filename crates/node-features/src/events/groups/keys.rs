@@ -1,4 +1,8 @@
-//! The keys of events, and how the events with one key are found again.
+//! Reads the positions and ordering keys of events for a consumer group.
+//!
+//! The key of an event is its stream or one of its tags, and a group handles the events of one key
+//! in order. `read` fetches the next events of all keys. `find` fetches those of one key, so that a
+//! key that was parked can catch up. `reader.rs` calls both on a thread that may block.
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -11,7 +15,8 @@ use handfast_events::{
 
 use crate::events::reading::pages::version_after;
 
-/// With keys that are tags, the key of an event without such a tag is this and its stream.
+/// In a group whose keys are tags, an event without such a tag gets this prefix and the name of its
+/// stream as its key.
 pub(super) const STREAM: &str = "stream:";
 /// Most events that are read at once for all keys, and for one key.
 const PAGE: usize = 1_000;
@@ -44,7 +49,8 @@ pub(super) fn find(
     after: Position,
     to: Position,
 ) -> Result<EventsUpTo, ReadError> {
-    let (mut events, mut is_over) = (Vec::new(), false);
+    let mut events = Vec::new();
+    let mut is_over = false;
     let Filter { prefix, query } = filter(settings, None);
     let mut visit = |event: Recorded<'_>| {
         is_over |= event.position > to;
@@ -85,7 +91,8 @@ fn read_stream(
     after: Position,
     visit: &mut dyn FnMut(Recorded<'_>) -> ControlFlow<()>,
 ) -> Result<Option<Position>, ReadError> {
-    let (mut last, mut version) = (after, 0);
+    let mut last = after;
+    let mut version = 0;
     let from = From::Up(version_after(store, stream, after)?);
     let found = store.read_stream(stream, from, PAGE_OF_KEY, &mut |event| {
         (last, version) = (event.position, event.version);
@@ -98,7 +105,8 @@ fn read_stream(
 /// Finds the events of a group; only those with this tag, if there is one.
 pub(super) fn filter(Settings { prefix, types, tags, .. }: &Settings, tag: Option<&str>) -> Filter {
     let names = |names: &[Box<str>]| names.iter().map(|name| name.to_string()).collect::<Vec<_>>();
-    let (types, mut tags) = (names(types), names(tags));
+    let types = names(types);
+    let mut tags = names(tags);
     tags.extend(tag.map(Into::into));
     let items = match types.is_empty() && tags.is_empty() {
         true => Vec::new(),

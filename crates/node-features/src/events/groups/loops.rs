@@ -1,5 +1,9 @@
-//! Stops messages that go round in a loop: the same source and type too often along one chain of
-//! causes.
+//! Stops messages that cause each other in an endless loop, as when two handlers each react to the
+//! other's event.
+//!
+//! A message is in a loop if its source and type occur too often along its chain of causes. A
+//! consumer group calls `stop_loops` before it hands out events, and parks the key of such an
+//! event: its events wait until an operator acts. Subscriptions to brokers call `loops_in`.
 
 mod chains;
 mod store;
@@ -63,9 +67,10 @@ impl Loops {
         self.repeats_max.load(Relaxed) > 0
     }
 
-    /// Notes a message, and says why it must not be passed on.
-    fn judge(&self, seen: &Seen<'_>) -> Option<String> {
-        let (most, mut chains) = (self.repeats_max.load(Relaxed), self.chains.lock());
+    /// Remembers a message. If it is in a loop, returns the reason for stopping it.
+    fn loop_reason(&self, seen: &Seen<'_>) -> Option<String> {
+        let most = self.repeats_max.load(Relaxed);
+        let mut chains = self.chains.lock();
         chains.note(seen);
         let round = chains.cycle(seen, most)?.join(" → ");
         Some(FailureKind::Loop.write(&format!("{round}, more than {most} times")))
@@ -97,7 +102,8 @@ impl Groups {
     /// Notes messages of a broker, and says of each why it must not be passed on.
     #[doc(hidden)]
     pub async fn loops_in(&self, all: &[Seen<'_>]) -> Result<Vec<Option<String>>, Problem> {
-        let (loops, last) = (&self.0.loops, self.last()?);
+        let loops = &self.0.loops;
+        let last = self.last()?;
         if !loops.is_on() {
             return Ok(vec![None; all.len()]);
         }
@@ -108,13 +114,13 @@ impl Groups {
             });
             read.await?;
         }
-        Ok(all.iter().map(|seen| loops.judge(seen)).collect())
+        Ok(all.iter().map(|seen| loops.loop_reason(seen)).collect())
     }
 
     /// Parks the keys of events that go round in a loop, and takes their events out of the list.
     ///
-    /// Only the first event of a key can be parked. So if others come before one, the lease ends,
-    /// and this returns how many events to take instead.
+    /// Only the first event of a key can be parked. So if earlier events of the key precede the
+    /// looping event, the lease ends, and this returns how many events to take instead.
     pub(super) async fn stop_loops(
         &self,
         name: &Arc<str>,
@@ -166,11 +172,11 @@ impl Groups {
         let groups = self.clone();
         let looping = self.0.events.with_store(move |store| {
             let loops = &groups.0.loops;
-            let judge = |origin: &Origin| {
+            let loop_reason = |origin: &Origin| {
                 loops.cursor.read_to(store, &loops.chains, origin.position);
-                Some((origin.position, loops.judge(&origin.seen())?))
+                Some((origin.position, loops.loop_reason(&origin.seen())?))
             };
-            origins.iter().filter_map(judge).collect()
+            origins.iter().filter_map(loop_reason).collect()
         });
         Ok(looping.await?)
     }

@@ -1,4 +1,8 @@
-//! The metrics of consumer groups.
+//! Reports the Prometheus metrics of consumer groups: counters over all groups, and the lag and
+//! parked keys of each.
+//!
+//! Users choose the names of groups, so only a limited number get a label of their own. The gauges
+//! are computed each time that `register` is called.
 
 use handfast_node_base::platform::scope::Scope;
 use handfast_wire::GroupFilter;
@@ -16,9 +20,9 @@ use super::{
 /// Most groups that have metrics of their own. The others are added up.
 const METRICS_MAX: usize = 100;
 
-/// The label of metrics.
+/// The label of the gauges that exist once for each group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Of {
+struct GroupLabel {
     group: String,
 }
 
@@ -35,7 +39,8 @@ impl Groups {
         ] {
             metrics.register(name, help, counter.clone());
         }
-        let (lag, now_parked) = (Family::<Of, Gauge>::default(), Family::<Of, Gauge>::default());
+        let (lag, now_parked) =
+            (Family::<GroupLabel, Gauge>::default(), Family::<GroupLabel, Gauge>::default());
         let filter = GroupFilter::default();
         let (Ok(last), now) = (self.last(), self.0.machines.now()) else { return };
         let gaps = self.0.events.gaps().clone();
@@ -44,8 +49,10 @@ impl Groups {
         });
         for (place, mut group) in page.await.unwrap_or_default().groups.into_iter().enumerate() {
             self.add_broker_lag(&mut group);
-            let of = Of { group: if place < METRICS_MAX { group.name } else { "(others)".into() } };
-            let add = |to: &Family<Of, Gauge>, value: u64| {
+            let of = GroupLabel {
+                group: if place < METRICS_MAX { group.name } else { "(others)".into() },
+            };
+            let add = |to: &Family<GroupLabel, Gauge>, value: u64| {
                 to.get_or_create(&of).inc_by(i64::try_from(value).unwrap_or(i64::MAX));
             };
             add(&lag, group.lag);

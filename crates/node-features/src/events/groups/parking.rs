@@ -1,4 +1,8 @@
-//! Parks events without trying them, and remembers which ones an operator wants tried after all.
+//! Lets the node itself park a key of a consumer group at once, without failed attempts. The events
+//! of a parked key wait until an operator retries or skips the first of them.
+//!
+//! Subscriptions and the detection of loops park keys in this way. An operator's retry is
+//! remembered here, because otherwise the same event would be parked again without being tried.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,15 +18,16 @@ use super::{Groups, checks, view};
 /// The last time that an operator had a parked key tried again.
 #[derive(Clone, Copy, Debug)]
 #[doc(hidden)]
-pub struct Retried {
-    /// The event for which it was parked.
+pub struct OperatorRetry {
+    /// The event for which the key was parked.
     pub position: Position,
-    /// Where the store ended.
+    /// The last position of the store at the time of the retry.
     pub last: Position,
 }
 
-/// By group and key. If a restart loses one too early, its event is parked again.
-pub(super) type Retries = BTreeMap<Arc<str>, BTreeMap<EventKey, Retried>>;
+/// Operators' retries by group and key, in memory only. If a restart loses an entry too early, its
+/// event is parked again.
+pub(super) type Retries = BTreeMap<Arc<str>, BTreeMap<EventKey, OperatorRetry>>;
 
 impl Groups {
     /// Parks the key of an event at once. The lease loses all events with this key.
@@ -66,7 +71,7 @@ impl Groups {
     }
 
     #[doc(hidden)]
-    pub fn retried(&self, name: &str, key: &str) -> Option<Retried> {
+    pub fn retried(&self, name: &str, key: &str) -> Option<OperatorRetry> {
         self.0.retries.lock().get(name)?.get(key).copied()
     }
 
@@ -82,12 +87,13 @@ impl Groups {
         });
         let Some((passed, behind)) = behind.await.map_err(NotAsked::from)? else { return Ok(()) };
         // Without a store, no event is handed out anyway.
-        let (last, mut all) = (self.last().unwrap_or_default(), self.0.retries.lock());
+        let last = self.last().unwrap_or_default();
+        let mut all = self.0.retries.lock();
         let retries = all.entry(Arc::clone(name)).or_default();
         retries.retain(|key, retried| behind.contains_key(key) || retried.last > passed);
         for (key, behind) in behind.iter().filter(|(key, _)| only.is_none_or(|it| it == &***key)) {
             if let Some(parked) = &behind.parked {
-                retries.insert(Arc::clone(key), Retried { position: parked.position, last });
+                retries.insert(Arc::clone(key), OperatorRetry { position: parked.position, last });
             }
         }
         Ok(())

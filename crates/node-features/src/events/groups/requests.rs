@@ -1,5 +1,9 @@
-//! The requests of workers and operators. Each one fails if the node must not act, if the group is
-//! not there, and if the request is wrong.
+//! The API of consumer groups: workers take, acknowledge and fail events, and operators create,
+//! list, repair and delete groups.
+//!
+//! The server's routes call these methods. Each checks the token's scope and that this node may
+//! act, validates the request, and passes it to the group's state machine. So each also fails if
+//! one of these checks does, or if the group does not exist.
 
 use std::sync::Arc;
 
@@ -111,13 +115,13 @@ impl Groups {
         self.check_not_reserved(&name)?;
         let waits = take.wait_ms.is_some_and(|wait_ms| wait_ms > 0);
         if waits {
-            // It may wait for a long time, and must not keep others from being served.
+            // A long poll must not keep other requests from being served.
             permit.wait()?;
         }
         let taken = self.lease(&name, take, permit).await?;
         self.0.backlogs.note_worker(&name);
         if waits {
-            // If not, the lease ends by itself.
+            // Another node may have taken over during the wait. The lease then expires by itself.
             self.0.events.ownership().check_not_fenced().await?;
         }
         Ok(taken)
@@ -151,7 +155,8 @@ impl Groups {
     ) -> Result<wire::AfterFailure, Problem> {
         let name = self.admit(name).await?;
         let wire::EventFailed { lease, position, reason } = failed;
-        let (lease, reason) = (checks::lease(&lease)?, checks::failure(reason));
+        let lease = checks::lease(&lease)?;
+        let reason = checks::failure(reason);
         match self.ask(&name, Ask::Failed { lease, position, reason }).await? {
             Answer::TriesAgain { after_ms } => Ok(wire::AfterFailure::Retry { after_ms }),
             Answer::Parked => Ok(wire::AfterFailure::Parked),
@@ -186,7 +191,8 @@ impl Groups {
         retry: wire::RetryKeys,
         by: &str,
     ) -> Result<wire::RetriedKeys, Problem> {
-        let (name, key) = (self.admit(name).await?, retry.key);
+        let name = self.admit(name).await?;
+        let key = retry.key;
         self.note_retry(&name, key.as_deref()).await?;
         match self.ask(&name, Ask::Retry { key: key.as_deref().map(Into::into) }).await? {
             Answer::Resumed { keys } => {

@@ -1,5 +1,9 @@
-//! Keeps a token with prefixes within its own groups: those whose name and whose streams are in its
-//! scope. Any other group with such a name looks like one that does not exist.
+//! Restricts an API token with name prefixes to its own consumer groups: those whose name and whose
+//! streams are both in the token's scope.
+//!
+//! Otherwise a token could read other teams' events through a group. A group whose name is in
+//! scope, but whose streams are not, is reported as not existing. The requests in `requests.rs`
+//! call these checks.
 
 use std::sync::Arc;
 
@@ -35,7 +39,8 @@ impl Groups {
         if self.1.prefixes().is_none() {
             return Ok(());
         }
-        let (asked, scope) = (Arc::clone(name), self.1.clone());
+        let asked = Arc::clone(name);
+        let scope = self.1.clone();
         let is_own = move |partition: &mut Partition<Consumers>| {
             let group = partition.machine(&asked).and_then(|(saved, _)| saved.group.as_ref());
             group.is_some_and(|group| scope.has_name(&group.settings.prefix))
@@ -46,7 +51,8 @@ impl Groups {
         }
     }
 
-    /// Gives foreign events back. The group may have been replaced since it was checked.
+    /// Releases the lease and fails, if it has events outside the token's scope. The group may have
+    /// been replaced since it was checked.
     pub(super) async fn check_taken(
         &self,
         name: &Arc<str>,

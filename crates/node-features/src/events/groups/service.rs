@@ -1,6 +1,9 @@
-//! The consumer groups of a node.
+//! Runs the consumer groups of a node: opens their log, sends requests to their state machines, and
+//! carries out the machines' effects.
 //!
-//! They have a log of their own, so that they do not slow down transactions.
+//! `lease` is the main path: it gets the positions of a batch from the machine, and reads those
+//! events from the store. Groups have a log of their own, so that they do not slow down
+//! transactions. The public requests are in `requests.rs`.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -34,7 +37,7 @@ use super::{
     loops::Loops,
     parking::Retries,
     subscribed::AtBroker,
-    troubles::{Reading, Troubles},
+    troubles::{Activity, Troubles},
     view,
 };
 use crate::events::{Events, reading::text::Writer};
@@ -59,11 +62,12 @@ pub(super) struct Shared {
     pub backlogs: Backlogs,
     /// The groups of subscriptions.
     pub reserved: Mutex<BTreeSet<String>>,
-    /// Of the subscriptions to brokers.
+    /// How far each subscription to a broker has read, by name.
     pub at_brokers: Mutex<BTreeMap<String, AtBroker>>,
     pub loops: Loops,
     pub retries: Mutex<Retries>,
-    /// Never on, since a group may deliver an event again. It only tells of a loss.
+    /// Reports that the log was lost or restored. It never suspends the groups, since a group may
+    /// deliver an event again.
     hold: Hold,
     pub given: Counter,
     pub leases_over: Counter,
@@ -102,7 +106,8 @@ impl Groups {
             skipped: Counter::default(),
         };
         let groups = Self(Arc::new(shared), Scope::ALL);
-        let (for_effects, mut armed) = (groups.clone(), HashMap::new());
+        let for_effects = groups.clone();
+        let mut armed = HashMap::new();
         let on_effects = move |_: &mut _, effects| for_effects.dispatch(&mut armed, effects);
         machines.start(recovered, RETENTION, on_effects, Input::request);
         Ok(groups)
@@ -183,24 +188,24 @@ impl Groups {
                 Answer::Nothing => return Ok(TakenEvents::default()),
                 other => return Err(view::refused(name, other)),
             };
-            let back = Ask::Done { lease, events: Some(Vec::new()), is_last: true };
+            let release_lease = Ask::Done { lease, events: Some(Vec::new()), is_last: true };
             let found = match self.bodies(&events, writer.clone()).await? {
                 Ok(found) => found,
                 Err(unreadable) => {
-                    self.ask(name, back).await?;
+                    self.ask(name, release_lease).await?;
                     // The events before it are handed out.
                     waiting.limit = events.range(..=unreadable.after).count();
                     if (1..events.len()).contains(&waiting.limit) {
                         continue;
                     }
-                    self.0.troubles.failed(name, Reading::Bodies, unreadable.problem.line());
+                    self.0.troubles.failed(name, Activity::Bodies, unreadable.problem.line());
                     return Err(unreadable.problem);
                 }
             };
-            self.0.troubles.succeeded(name, Reading::Bodies);
-            // The events, and the text that is made of them.
+            self.0.troubles.succeeded(name, Activity::Bodies);
+            // Twice the size: memory for the events, and for the response that is made of them.
             if let Err(busy) = permit.reserve_response(2 * bodies::length(found.values())) {
-                self.ask(name, back).await?;
+                self.ask(name, release_lease).await?;
                 return Err(busy);
             }
             let mut events = self.taken(name, lease, events, found).await?;
@@ -256,8 +261,10 @@ impl Groups {
         name: &Arc<str>,
         filter: wire::FailingFilter,
     ) -> Result<wire::ConsumerGroup, Problem> {
-        let (limit, last) = (checks::limit(filter.limit)?, self.last()?);
-        let (now, asked) = (self.0.machines.now(), Arc::clone(name));
+        let limit = checks::limit(filter.limit)?;
+        let last = self.last()?;
+        let now = self.0.machines.now();
+        let asked = Arc::clone(name);
         let gaps = self.0.events.gaps().clone();
         let shown = self.0.machines.visit(move |partition| {
             let (saved, live) = partition.machine(&asked)?;
@@ -276,9 +283,11 @@ impl Groups {
 
     /// A page of groups.
     pub(super) async fn page(&self, filter: wire::GroupFilter) -> Result<wire::GroupPage, Problem> {
-        let (limit, last) = (checks::limit(filter.limit)?, self.last()?);
+        let limit = checks::limit(filter.limit)?;
+        let last = self.last()?;
         let now = self.0.machines.now();
-        let (scope, gaps) = (self.1.clone(), self.0.events.gaps().clone());
+        let scope = self.1.clone();
+        let gaps = self.0.events.gaps().clone();
         let page = self.0.machines.visit(move |partition| {
             view::page(partition, (&filter, &scope), limit, (last, &gaps), now)
         });
@@ -294,7 +303,8 @@ impl Groups {
     /// Why a group does not get its next events.
     fn trouble(&self, group: &wire::ConsumerGroup) -> Result<Option<String>, Problem> {
         // Read after the group's position, which may have moved since the request began.
-        let (position, last) = (group.position, self.last()?);
+        let position = group.position;
+        let last = self.last()?;
         if position > last {
             return Ok(Some(format!(
                 "the group is at position {position}, and the event store ends at {last}: the \
@@ -331,18 +341,23 @@ impl Groups {
                 Effect::TellTime => machines.tell(&name, Input::Time(machines.now())),
                 Effect::LeaseOver(lease) => {
                     leases_over.inc();
-                    let (group, worker) = (&*name, &*lease.worker);
+                    let group = &*name;
+                    let worker = &*lease.worker;
                     tracing::warn!(group, worker, "the lease of a worker is over");
                 }
                 Effect::Parked(key, why) => {
                     parked.inc();
-                    let (group, key, position) = (&*name, &*key, why.position);
+                    let group = &*name;
+                    let key = &*key;
+                    let position = why.position;
                     let reason = &*why.reason;
                     tracing::warn!(group, key, position, reason, "a key is parked");
                 }
                 Effect::Skipped(event) => {
                     skipped.inc();
-                    let (group, key, position) = (&*name, &*event.key, event.position);
+                    let group = &*name;
+                    let key = &*event.key;
+                    let position = event.position;
                     tracing::warn!(group, key, position, why = &*event.why, "an event is skipped");
                 }
             }

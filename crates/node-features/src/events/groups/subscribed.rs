@@ -1,4 +1,9 @@
-//! The groups of subscriptions, whose only worker is the node itself.
+//! The operations on consumer groups that only subscriptions use.
+//!
+//! A subscription is a rule in the settings by which the node itself reacts to messages, and it
+//! keeps its progress in a group. That group is reserved, so that no other worker can take its
+//! events or delete it. The subscription also reports its errors and its lag at the broker here,
+//! and operators see them with the group.
 
 use handfast_node_base::{
     platform::context::Unlimited,
@@ -6,17 +11,17 @@ use handfast_node_base::{
 };
 use handfast_wire as wire;
 
-use super::{Groups, checks, troubles::Reading};
+use super::{Groups, checks, troubles::Activity};
 
 /// A part of a subscription. One may go on working while another fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[doc(hidden)]
 pub enum Side {
-    /// It takes the events of its group.
+    /// The part that takes the events of the subscription's group.
     Group,
-    /// It reads a broker, or publishes.
+    /// The part that reads a broker, or publishes.
     Broker,
-    /// It acts on a message.
+    /// The part that acts on a message.
     Action,
 }
 
@@ -26,7 +31,7 @@ pub enum Side {
 pub struct AtBroker {
     /// The messages that wait there; `None` if the broker does not tell.
     pub waiting: Option<u64>,
-    /// It has handled or held all that the broker had at this time.
+    /// The subscription has handled or held every message that the broker had at this time.
     pub read_up_to_ms: u64,
 }
 
@@ -106,9 +111,10 @@ impl Groups {
     /// Shows why a subscription does not go on, or that it does again.
     #[doc(hidden)]
     pub fn set_trouble(&self, name: &str, side: Side, why: Option<String>) {
-        let (troubles, reading) = (&self.0.troubles, Reading::Subscription(side));
-        let Some(why) = why else { return troubles.succeeded(name, reading) };
-        if troubles.put(&name.into(), reading, why.clone()).as_ref() != Some(&why) {
+        let troubles = &self.0.troubles;
+        let activity = Activity::Subscription(side);
+        let Some(why) = why else { return troubles.succeeded(name, activity) };
+        if troubles.put(&name.into(), activity, why.clone()).as_ref() != Some(&why) {
             tracing::warn!(subscription = name, why, "a subscription is stalled");
         }
     }

@@ -1,4 +1,8 @@
-//! Why groups cannot get their next events, for operators.
+//! Remembers the current errors that keep consumer groups from getting their next events.
+//!
+//! Groups read the store in the background, so no caller receives these errors. The API shows them
+//! as the group's `trouble`. Each activity of a group has its own entry, which stays until that
+//! activity succeeds.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -6,47 +10,47 @@ use parking_lot::Mutex;
 
 use super::Side;
 
-/// A reason for which a group reads the store. One may go on working while another fails.
+/// An activity of a group that can fail. One activity may go on working while another fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Reading {
-    /// It looks for new events.
+pub(super) enum Activity {
+    /// The search for new events.
     New,
-    /// It looks for the events of a key that is behind.
+    /// The search for the events of a key that is behind.
     Key,
-    /// A worker gets events.
+    /// Reading the full events for a worker.
     Bodies,
-    /// The group is that of a subscription, which does not go on.
+    /// A part of the subscription that owns the group.
     Subscription(Side),
 }
 
-type ByGroup = BTreeMap<Arc<str>, BTreeMap<Reading, String>>;
+type ByGroup = BTreeMap<Arc<str>, BTreeMap<Activity, String>>;
 
-/// The last error of each reading, until it succeeds.
+/// The last error of each activity of each group, until it succeeds.
 #[derive(Default)]
 pub(super) struct Troubles(Mutex<ByGroup>);
 
 impl Troubles {
-    pub fn failed(&self, group: &Arc<str>, reading: Reading, error: String) {
+    pub fn failed(&self, group: &Arc<str>, activity: Activity, error: String) {
         tracing::error!(group = &**group, error, "events could not be read");
-        self.put(group, reading, error);
+        self.put(group, activity, error);
     }
 
-    /// Returns the error before it.
-    pub fn put(&self, group: &Arc<str>, reading: Reading, error: String) -> Option<String> {
-        self.0.lock().entry(Arc::clone(group)).or_default().insert(reading, error)
+    /// Records an error without logging it, and returns the previous error.
+    pub fn put(&self, group: &Arc<str>, activity: Activity, error: String) -> Option<String> {
+        self.0.lock().entry(Arc::clone(group)).or_default().insert(activity, error)
     }
 
-    pub fn succeeded(&self, group: &str, reading: Reading) {
+    pub fn succeeded(&self, group: &str, activity: Activity) {
         let mut all = self.0.lock();
         if let Some(errors) = all.get_mut(group) {
-            errors.remove(&reading);
+            errors.remove(&activity);
             if errors.is_empty() {
                 all.remove(group);
             }
         }
     }
 
-    /// The group is deleted.
+    /// Removes the errors of a deleted group.
     pub fn forget(&self, group: &str) {
         self.0.lock().remove(group);
     }

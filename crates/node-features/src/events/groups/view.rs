@@ -1,4 +1,9 @@
-//! Consumer groups as the API shows them.
+//! Converts the state of consumer groups, and the refusals of their state machines, to the types of
+//! the API.
+//!
+//! The machine's own types are stored in the log, and are kept apart from the API so that either
+//! can change alone. `Saved` is a group's durable state, and `Live` is its state in memory. The
+//! conversions only read.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +75,7 @@ pub(super) fn line(
     })
 }
 
-/// Adds the failing keys after one, at most `limit`, and the events that were skipped.
+/// Adds at most `limit` failing keys that sort after `after`, and the events that were skipped.
 pub(super) fn add_details(
     group: &mut wire::ConsumerGroup,
     saved: &Saved,

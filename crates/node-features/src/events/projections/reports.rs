@@ -1,5 +1,9 @@
-//! The last report of each projection. They are also in a document, so that a projection that has
-//! died is still listed after a restart of the node.
+//! Keeps the last progress report of each projection, and computes its lag for the API and the
+//! metrics.
+//!
+//! A projection is a user's program that builds a read model from events, and it reports its
+//! position here. The reports are also saved in a document, so that a projection that has died is
+//! still listed after a restart of the node.
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -146,7 +150,8 @@ impl Projections {
     pub async fn states(&self) -> Result<Vec<ProjectionState>, Closed> {
         let mut all = self.reports.lock().await.all.clone();
         all.retain(|report| self.events.scope().has_name(&report.name));
-        let (all, gaps) = (all.into_iter(), self.events.gaps().clone());
+        let all = all.into_iter();
+        let gaps = self.events.gaps().clone();
         self.events.with_store(move |store| all.map(|it| it.state(store, &gaps)).collect()).await
     }
 
@@ -181,8 +186,10 @@ impl Report {
     }
 
     fn state(self, store: &dyn NodeStore, gaps: &Gaps) -> ProjectionState {
-        let (Self { name, at_ms, progress }, now) = (self, now_ms());
-        let (lag, mut lag_ms) = (gaps.events_between(progress.position, store.last_position()), 0);
+        let Self { name, at_ms, progress } = self;
+        let now = now_ms();
+        let lag = gaps.events_between(progress.position, store.last_position());
+        let mut lag_ms = 0;
         if lag > 0 {
             // If the event is damaged, the projection reports that.
             let _ = store.read(progress.position, &Filter::default(), 1, &mut |event| {

@@ -1,7 +1,9 @@
-//! Followers: readers that get events as they are appended.
+//! Serves followers: clients that stay connected and get events as they are appended.
 //!
-//! A follower reads only when it is asked for its next page, so a slow one costs no memory and
-//! delays nobody.
+//! The server calls [`Follower::next_page`] in a loop, and streams the pages to the client. A page
+//! comes from the shared cache of recent events if possible, and otherwise from the store. A
+//! follower reads only when it is asked for its next page, so a slow one costs no memory and delays
+//! nobody.
 
 use std::{ops::ControlFlow, time::Duration};
 
@@ -18,7 +20,7 @@ use tokio::{
 
 use super::{
     narrowing::Narrowing,
-    page::{Page, Written},
+    page::{Page, SerializedEvents},
     pages,
     recent::{CHUNK, CHUNK_BYTES},
     text::Writer,
@@ -31,29 +33,29 @@ use crate::events::{
 
 /// Most followers at once. They are among the requests that wait.
 const FOLLOWERS_MAX: usize = 1_024;
-/// How long a follower hears nothing at most. A client then knows that the connection is alive, and
-/// from which position to go on after it has broken.
-const SILENCE: Duration = Duration::from_secs(5);
+/// The longest time between two pages; without events, an empty page is sent. A client then knows
+/// that the connection is alive, and from which position to go on after it has broken.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A reader of events as they are appended. It counts towards the limit until it is dropped.
 pub struct Follower {
-    seat: Seat,
+    slot: FollowerSlot,
     filter: Filter,
     narrowing: Narrowing,
     writer: Writer,
     /// The position up to which it has read.
     at: Position,
-    /// Changes with each event.
+    /// The last position of the store, which changes with each event.
     last: watch::Receiver<Position>,
     ending: watch::Receiver<bool>,
-    /// When it must hear something.
-    due: Instant,
+    /// When an empty page is due, unless events come first.
+    heartbeat_at: Instant,
 }
 
-/// One of the [`FOLLOWERS_MAX`].
-struct Seat(Events);
+/// Counts a follower towards [`FOLLOWERS_MAX`] until it is dropped.
+struct FollowerSlot(Events);
 
-impl Drop for Seat {
+impl Drop for FollowerSlot {
     fn drop(&mut self) {
         self.0.recent().leave();
     }
@@ -73,7 +75,9 @@ impl Events {
         self.check_active().await?;
         self.scope().ranges(&asked.prefix)?;
         let writer = self.writer(asked.upcast.clone())?;
-        let (backwards, before, limit) = (asked.backwards, asked.before, asked.limit);
+        let backwards = asked.backwards;
+        let before = asked.before;
+        let limit = asked.limit;
         let narrowing = Narrowing::new(asked.until_ms, asked.correlationid.clone())?;
         narrowing.check_endless()?;
         let (begin, filter) = checks::filter(asked)?;
@@ -84,17 +88,27 @@ impl Events {
             );
         }
         permit.wait()?;
-        let (begin, ending) = (resume_after.map_or(begin, Begin::After), self.ending());
+        let begin = resume_after.map_or(begin, Begin::After);
+        let ending = self.ending();
         self.check_not_lost(begin).await?;
         let last = self.recent().join(self.open_store()?);
-        let seat = Seat(self.clone());
+        let slot = FollowerSlot(self.clone());
         if self.recent().followers() > FOLLOWERS_MAX {
             let detail = format!("{FOLLOWERS_MAX} callers follow events, which is the limit");
             return Err(Problem::new(&codes::BUSY, detail));
         }
         let at = self.with_store(move |store| pages::position(store, begin)).await??;
         // The first page says at once where it begins.
-        Ok(Follower { seat, filter, narrowing, writer, at, last, ending, due: Instant::now() })
+        Ok(Follower {
+            slot,
+            filter,
+            narrowing,
+            writer,
+            at,
+            last,
+            ending,
+            heartbeat_at: Instant::now(),
+        })
     }
 }
 
@@ -117,31 +131,31 @@ impl Follower {
             if *self.ending.borrow() {
                 return Ok(None);
             }
-            self.seat.0.ownership().check().await?;
+            self.slot.0.ownership().check().await?;
             let is_behind = *self.last.borrow_and_update() > self.at;
             if is_behind {
                 // The text that followers share has the latest versions, and no correlation ids.
                 let is_shared =
                     self.writer.upcast.is_latest() && self.narrowing.correlationid.is_none();
-                let recent = is_shared.then(|| self.seat.0.recent());
-                let wanted = (&self.filter, self.seat.0.scope());
+                let recent = is_shared.then(|| self.slot.0.recent());
+                let wanted = (&self.filter, self.slot.0.scope());
                 let page = match recent.and_then(|recent| recent.after(self.at, wanted)) {
                     Some(page) => page,
                     None => self.read().await?,
                 };
                 self.at = page.position;
                 if !page.is_empty() {
-                    self.due = Instant::now() + SILENCE;
+                    self.heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
                     return Ok(Some(page));
                 }
             }
-            if Instant::now() >= self.due {
-                self.due = Instant::now() + SILENCE;
-                return Ok(Some(Page::of(Written::default(), self.at)));
+            if Instant::now() >= self.heartbeat_at {
+                self.heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
+                return Ok(Some(Page::of(SerializedEvents::default(), self.at)));
             }
             if !is_behind {
                 tokio::select! {
-                    _ = timeout_at(self.due, self.last.changed()) => {}
+                    _ = timeout_at(self.heartbeat_at, self.last.changed()) => {}
                     _ = self.ending.changed() => {}
                 }
             }
@@ -150,14 +164,16 @@ impl Follower {
 
     /// Reads the store.
     async fn read(&self) -> Result<Page, Problem> {
-        // It is never closed.
-        let _turn = self.seat.0.recent().turns.acquire().await;
-        let (at, filter, writer) = (self.at, self.filter.clone(), self.writer.clone());
+        // The semaphore is never closed.
+        let _turn = self.slot.0.recent().read_permits.acquire().await;
+        let at = self.at;
+        let filter = self.filter.clone();
+        let writer = self.writer.clone();
         let narrowing = self.narrowing.clone();
         let read = move |events: &Events, store: &dyn NodeStore| {
             read_page(store, &writer, at, (&filter, &narrowing, events.scope()))
         };
-        self.seat.0.blocking(read).await?
+        self.slot.0.blocking(read).await?
     }
 }
 
@@ -167,7 +183,9 @@ fn read_page(
     after: Position,
     (filter, narrowing, scope): (&Filter, &Narrowing, &Scope),
 ) -> Result<Page, Problem> {
-    let (mut text, mut ends, mut left_out) = (writer.text(), Vec::new(), None);
+    let mut text = writer.text();
+    let mut ends = Vec::new();
+    let mut left_out = None;
     let last = scope::read_events(scope, store, (after, filter, CHUNK), narrowing, &mut |event| {
         let length = text.bytes.len();
         text.event(&event);
@@ -179,5 +197,5 @@ fn read_page(
         text.up_to(CHUNK_BYTES)
     })?;
     let last = left_out.map_or(last, |position| position - 1);
-    Ok(Page::of(Written::new(text.end_page()?, ends), last))
+    Ok(Page::of(SerializedEvents::new(text.end_page()?, ends), last))
 }

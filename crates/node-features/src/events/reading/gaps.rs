@@ -1,8 +1,9 @@
-//! The positions that a restore or another loss has skipped. No event has them, so they are no lag,
-//! and a reader that is at one of them has read events that the store has lost.
+//! Finds the ranges of positions that the event store skipped after a restore or another data loss.
 //!
-//! The store does not list them. But it skips only before it is opened, and so far at once that a
-//! few reads find every gap.
+//! No event has such a position, so a gap must not count as lag. And a reader that continues from
+//! within a gap has read events that the store has lost, so it is refused. The store does not list
+//! its gaps, but it skips only before it is opened, and so far at once that a few reads at the
+//! start find them all.
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -20,7 +21,7 @@ const STEP: u64 = ACCEPTED_LOSS / 2;
 pub struct Gaps(Arc<[(Position, Position)]>);
 
 impl Gaps {
-    /// Blocks. Reads nothing of a store with few positions.
+    /// Finds the gaps of a store. Blocks, but reads nothing of a store with few positions.
     pub(crate) fn of(store: &dyn NodeStore) -> Self {
         Self::find(store.last_position(), |after| {
             let mut next = None;
@@ -35,7 +36,9 @@ impl Gaps {
 
     /// `empty_to` tells up to where no event follows a position.
     fn find(last: Position, empty_to: impl Fn(Position) -> Position) -> Self {
-        let (mut gaps, mut low, mut probe) = (Vec::new(), 0, 0);
+        let mut gaps = Vec::new();
+        let mut low = 0;
+        let mut probe = 0;
         while probe + STEP <= last {
             let end = empty_to(probe);
             if end < probe + STEP {
@@ -55,7 +58,8 @@ impl Gaps {
         Self(gaps.into())
     }
 
-    /// The last position of the gap that has this one. A gap includes the deleted events beside it.
+    /// The last position of the gap that contains `position`. A gap includes the deleted events
+    /// beside it.
     fn end_after(&self, position: Position) -> Option<Position> {
         self.0.iter().find(|(before, end)| *before < position && position < *end).map(|gap| gap.1)
     }
@@ -99,7 +103,8 @@ impl Events {
 #[cfg(test)]
 #[test]
 fn only_positions_of_events_are_counted() {
-    let (far, many) = (1_798_402_979_834, 3 * STEP + 7);
+    let far = 1_798_402_979_834;
+    let many = 3 * STEP + 7;
     // No events before the first loss; two losses close together; none after the last.
     let third = far + 2 + ACCEPTED_LOSS;
     let events =

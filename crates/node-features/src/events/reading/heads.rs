@@ -1,4 +1,7 @@
-//! Events without their data: who caused an event, and what it belongs to.
+//! Lets the node's own features, such as flows, read the event store without the API's pages.
+//!
+//! They mostly need only the head of an event: its id, type, stream and causes, without its data.
+//! The other methods here tell how far the store has come, in positions and in time.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -16,7 +19,7 @@ use crate::events::Events;
 /// An event without its data.
 #[doc(hidden)]
 pub struct Head {
-    /// Its position, if it has no id.
+    /// The event's id, or its position if it has none.
     pub id: String,
     pub kind: String,
     pub source: Option<String>,
@@ -56,7 +59,7 @@ impl Events {
     /// ago if the disk is slow.
     #[doc(hidden)]
     pub async fn settle(&self) -> Result<(), Problem> {
-        // It changes nothing, and is answered in its turn.
+        // An empty append changes nothing, and is answered after the appends before it.
         self.carry_out(Command::Append(Append::default())).await?;
         Ok(())
     }
@@ -95,7 +98,8 @@ impl Events {
             let mut data = Ok(None);
             store.read(position.saturating_sub(1), &Filter::default(), 1, &mut |event| {
                 if event.position == position {
-                    let (mut text, event) = (writer.text(), Recorded { sealed: &[], ..event });
+                    let mut text = writer.text();
+                    let event = Recorded { sealed: &[], ..event };
                     let read = |json| serde_json::from_slice::<wire::StoredEvent>(json).ok();
                     data = text.single(&event).map(|json| read(json).map(|event| event.data));
                 }

@@ -1,4 +1,9 @@
-//! The parts of a read that the store's index does not know: an end in time, and a correlation id.
+//! Applies the two conditions of a read that the store's index cannot: `until_ms` and
+//! `correlationid`.
+//!
+//! The end time is converted to a position. The correlation id is in an event's metadata, so every
+//! candidate event has to be inspected. Pages, followers and the reads of transactions all use this
+//! type beside their filter.
 
 use std::collections::BTreeMap;
 

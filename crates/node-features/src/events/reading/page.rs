@@ -1,4 +1,9 @@
-//! The pages that followers get. Their events are written once for all followers.
+//! The batch of events that a follower gets at a time. A follower is a client that stays connected
+//! for new events.
+//!
+//! Many followers usually want the same events. So the JSON, and its framing for the protocol, are
+//! written once into a shared buffer, and a page only lists the ranges that pass its follower's
+//! filter.
 
 use std::{
     any::TypeId,
@@ -17,18 +22,18 @@ pub trait Framing: 'static {
 
 /// The next events of a follower. A page without events says how far the follower has come.
 pub struct Page {
-    pub(crate) events: Arc<Written>,
+    pub(crate) events: Arc<SerializedEvents>,
     /// The indexes of the events that are in the page.
     pub(crate) runs: Vec<Range<usize>>,
     pub(crate) position: Position,
 }
 
-/// Events as JSON.
+/// A batch of events as JSON, which the pages of several followers can share.
 #[derive(Default)]
-pub(crate) struct Written {
+pub(crate) struct SerializedEvents {
     json: Texts,
     positions: Vec<Position>,
-    /// The same in the first framing that was asked for.
+    /// The same events in the first framing that was asked for.
     framed: OnceLock<(TypeId, Texts)>,
 }
 
@@ -61,7 +66,7 @@ impl Texts {
     }
 }
 
-impl Written {
+impl SerializedEvents {
     /// `ends` has the position of each event, and where its JSON ends.
     pub(crate) fn new(json: Vec<u8>, ends: Vec<(Position, usize)>) -> Self {
         let (positions, ends) = ends.into_iter().unzip();
@@ -94,7 +99,7 @@ impl Written {
 
 impl Page {
     /// A page with all of these events.
-    pub(crate) fn of(events: Written, position: Position) -> Self {
+    pub(crate) fn of(events: SerializedEvents, position: Position) -> Self {
         let runs = Vec::from_iter(Some(0..events.positions.len()).filter(|run| !run.is_empty()));
         Self { events: Arc::new(events), runs, position }
     }
@@ -138,12 +143,13 @@ mod tests {
 
     #[test]
     fn pages_that_share_events_have_their_own_selection_and_framing() {
-        let all = Page::of(Written::new(b"abbccc".into(), vec![(4, 1), (5, 3), (7, 6)]), 9);
+        let all =
+            Page::of(SerializedEvents::new(b"abbccc".into(), vec![(4, 1), (5, 3), (7, 6)]), 9);
         let some = Page { events: Arc::clone(&all.events), runs: vec![0..1, 2..3], position: 9 };
         assert_eq!(all.framed::<Ending<b';'>>(), "4a;5bb;7ccc;");
         assert_eq!(some.framed::<Ending<b';'>>(), "4a;7ccc;");
         assert_eq!(some.framed::<Ending<b'.'>>(), "4a.7ccc.");
         assert_eq!(Vec::from_iter(some.events()), [(4, &b"a"[..]), (7, b"ccc")]);
-        assert!(Page::of(Written::default(), 9).is_empty());
+        assert!(Page::of(SerializedEvents::default(), 9).is_empty());
     }
 }

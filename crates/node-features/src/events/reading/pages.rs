@@ -1,4 +1,7 @@
-//! Pages of events, as JSON.
+//! Builds the JSON response to a request for one page of events, of all streams or of one stream.
+//!
+//! A page ends at its limit of events or bytes, or before an event that cannot be written, and its
+//! field `next` says where to continue. `read.rs` calls these functions on a thread that may block.
 
 use std::ops::ControlFlow;
 
@@ -48,7 +51,8 @@ pub(crate) fn all(
     // If no event is late enough, those that are appended meanwhile may be too early as well.
     let last = matches!(begin, Begin::Since(_)).then(|| store.last_position());
     let after = position(store, begin)?;
-    let (mut page, end) = (Page::begin(writer), narrowing.end(store)?);
+    let mut page = PageBuilder::begin(writer);
+    let end = narrowing.end(store)?;
     let mut add = |event: Recorded<'_>| match event.position < end {
         true => page.add(&event),
         false => ControlFlow::Break(()),
@@ -72,7 +76,8 @@ pub(crate) fn backwards(
     limit: usize,
 ) -> Result<Vec<u8>, Problem> {
     let range = (position(store, begin)?, before.min(narrowing.end(store)?));
-    let (wanted, mut page) = ((range, filter, limit), Page::begin(writer));
+    let wanted = (range, filter, limit);
+    let mut page = PageBuilder::begin(writer);
     let read =
         scope::read_backwards(scope, store, wanted, narrowing, &mut |event| page.add(&event));
     let next = read.map_err(|error| match error {
@@ -104,7 +109,9 @@ pub(crate) fn stream(
         false => From::Up(asked.from.unwrap_or(1).max(lowest)),
     };
     let length = if narrowing.correlationid.is_some() { SEARCHED_MAX } else { limit };
-    let (mut page, mut last, mut left) = (Page::begin(writer), None, limit);
+    let mut page = PageBuilder::begin(writer);
+    let mut last = None;
+    let mut left = limit;
     let stream = store.read_stream(&name, from, length, &mut |event| {
         if !(lowest..=highest).contains(&event.version) {
             last = None;
@@ -166,14 +173,14 @@ pub(crate) fn no_such_stream(name: &str) -> Problem {
 }
 
 /// A page that is being written.
-struct Page<'a> {
+struct PageBuilder<'a> {
     text: Text<'a>,
     is_empty: bool,
     /// The position of an event that could not be written, and before which the page ends.
     left_out: Option<Position>,
 }
 
-impl<'a> Page<'a> {
+impl<'a> PageBuilder<'a> {
     fn begin(writer: &'a Writer) -> Self {
         let mut text = writer.text();
         text.bytes.extend(b"{\"events\":[");
@@ -182,7 +189,8 @@ impl<'a> Page<'a> {
 
     /// Adds an event. The page may end with it.
     fn add(&mut self, event: &Recorded<'_>) -> ControlFlow<()> {
-        let (length, is_first) = (self.text.bytes.len(), std::mem::take(&mut self.is_empty));
+        let length = self.text.bytes.len();
+        let is_first = std::mem::take(&mut self.is_empty);
         if !is_first {
             self.text.bytes.push(b',');
         }

@@ -1,4 +1,8 @@
-//! Requests that read events and streams.
+//! The API for reading one page of events, or of the list of streams.
+//!
+//! The server's routes call these methods. They check the token's scope and the parameters, wait
+//! for a new event if the request is a long poll, and let `pages.rs` read the store on a thread
+//! that may block.
 
 use std::time::Duration;
 
@@ -38,7 +42,8 @@ impl Events {
         let narrowing = Narrowing::new(asked.until_ms, asked.correlationid.clone())?;
         let (begin, filter) = checks::filter(asked)?;
         checks::direction(backwards, before, wait_ms.is_some())?;
-        let (range, limit) = ((begin, before.unwrap_or(u64::MAX)), checks::limit(limit)?);
+        let range = (begin, before.unwrap_or(u64::MAX));
+        let limit = checks::limit(limit)?;
         if !backwards {
             self.check_not_lost(begin).await?;
         }
@@ -54,7 +59,7 @@ impl Events {
         .await?
     }
 
-    /// Waits for an event, if the reader has all that are there.
+    /// Waits for a new event, if the reader is already at the end of the store.
     async fn wait(&self, begin: Begin, wait_ms: u64, permit: &dyn Permit) -> Result<(), Problem> {
         let (Begin::After(after), ..=WAIT_MS_MAX) = (begin, wait_ms) else {
             return bad_query(format!(
@@ -63,7 +68,7 @@ impl Events {
         };
         if self.open_store()?.last_position() == after {
             permit.wait()?;
-            // However it ends, the page is the answer.
+            // Whether an event comes or the time runs out, the response is a page.
             let _ = timeout(Duration::from_millis(wait_ms), self.reached(after + 1)).await;
             self.ownership().check().await?;
         }
@@ -81,7 +86,8 @@ impl Events {
     ) -> Result<Vec<u8>, Problem> {
         self.scope().check_name("stream", &name)?;
         self.check_active().await?;
-        let (limit, writer) = (checks::limit(asked.limit)?, self.writer(asked.upcast.clone())?);
+        let limit = checks::limit(asked.limit)?;
+        let writer = self.writer(asked.upcast.clone())?;
         self.read_page(move |store| pages::stream(store, &writer, name, asked, limit)).await?
     }
 
@@ -92,7 +98,8 @@ impl Events {
     pub async fn streams(&self, filter: wire::StreamFilter) -> Result<wire::StreamList, Problem> {
         self.check_active().await?;
         let wire::StreamFilter { prefix, after, limit } = filter;
-        let (after, limit) = (after.unwrap_or_default(), checks::limit(limit)?);
+        let after = after.unwrap_or_default();
+        let limit = checks::limit(limit)?;
         let read = |prefix: String, limit| {
             let after = after.clone();
             async move {

@@ -1,4 +1,8 @@
-//! The newest events, read and written as text once for all followers.
+//! Caches the newest events as JSON for followers, the clients that stay connected for new events.
+//!
+//! Without the cache, each follower would read and serialize every new event itself. The thread in
+//! `watcher.rs` fills it, and `follow.rs` takes pages from it. It is cleared when stored events
+//! would read differently: after a deletion, a new schema, or the erasure of a person's data.
 
 use std::{
     collections::VecDeque,
@@ -20,13 +24,13 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
 use super::{
-    page::{Page, Written},
+    page::{Page, SerializedEvents},
     text::Writer,
 };
 use crate::events::scope::forgotten;
 
-/// Most events, and about the most bytes, that are read at once for followers. Each one that does
-/// not read its answer holds so much.
+/// Most events, and about the most bytes, that are read at once for followers. Each follower that
+/// does not read its response holds this much memory.
 pub(crate) const CHUNK: usize = 1_000;
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 /// Most followers that read the store at once. More would need memory, and gain no time.
@@ -43,14 +47,14 @@ pub(crate) struct Recent {
     wakes: SyncSender<()>,
     is_closed: AtomicBool,
     followers: AtomicUsize,
-    /// The turns of followers that read the store.
-    pub(crate) turns: Semaphore,
+    /// Limits how many followers read the store at once.
+    pub(crate) read_permits: Semaphore,
 }
 
 #[derive(Default)]
 struct CachedBatches {
     batches: VecDeque<Arc<Batch>>,
-    /// How often they were forgotten.
+    /// How often the cache was cleared. A batch that was read before a clearing must not be added.
     forgotten: u64,
 }
 
@@ -58,16 +62,16 @@ struct CachedBatches {
 struct Batch {
     after: Position,
     last: Position,
-    written: Arc<Written>,
-    names: Vec<Names>,
+    written: Arc<SerializedEvents>,
+    names: Vec<FilterFields>,
 }
 
 /// What filters look at in an event.
-struct Names {
+struct FilterFields {
     stream: Box<str>,
     event_type: Box<str>,
     tags: Vec<Box<str>>,
-    /// The subject that it says is forgotten.
+    /// For an event `SubjectForgotten`, the subject.
     subject: Option<String>,
 }
 
@@ -82,14 +86,14 @@ impl Recent {
             wakes,
             is_closed: AtomicBool::new(false),
             followers: AtomicUsize::new(0),
-            turns: Semaphore::new(READERS),
+            read_permits: Semaphore::new(READERS),
         });
         (recent, woken)
     }
 
     /// Wakes the thread that reads. This does not block.
     pub(crate) fn wake(&self) {
-        // If it is full, the thread will look anyway.
+        // If the channel is full, a wake-up is pending already.
         let _ = self.wakes.try_send(());
     }
 
@@ -103,7 +107,8 @@ impl Recent {
         self.is_closed.load(Relaxed)
     }
 
-    /// There may be new events. This does not block.
+    /// Wakes the thread because there may be new events, if there are followers. This does not
+    /// block.
     pub(crate) fn tell(&self) {
         if self.followers() > 0 {
             self.wake();
@@ -137,7 +142,7 @@ impl Recent {
         });
     }
 
-    /// Reads what is new.
+    /// Reads new events into the cache, while there are followers.
     pub(crate) fn read(&self, store: &dyn NodeStore, writer: &Writer) {
         while self.followers() > 0 && !self.is_closed() {
             let forgotten = self.kept.lock().forgotten;
@@ -187,11 +192,13 @@ impl Recent {
 
 impl Batch {
     fn read(store: &dyn NodeStore, writer: &Writer, after: Position) -> Result<Self, Problem> {
-        let (mut text, mut ends, mut names) = (writer.text(), Vec::new(), Vec::new());
+        let mut text = writer.text();
+        let mut ends = Vec::new();
+        let mut names = Vec::new();
         let mut visit = |event: Recorded<'_>| {
             text.event(&event);
             ends.push((event.position, text.bytes.len()));
-            names.push(Names {
+            names.push(FilterFields {
                 stream: event.stream.into(),
                 event_type: event.event_type.into(),
                 tags: event.tags.iter().map(|tag| (*tag).into()).collect(),
@@ -200,7 +207,7 @@ impl Batch {
             text.up_to(CHUNK_BYTES)
         };
         let last = store.read(after, &Filter::default(), CHUNK, &mut visit)?;
-        Ok(Self { after, last, written: Arc::new(Written::new(text.end()?, ends)), names })
+        Ok(Self { after, last, written: Arc::new(SerializedEvents::new(text.end()?, ends)), names })
     }
 
     /// The indexes of the events after a position that pass the filter.
@@ -211,7 +218,7 @@ impl Batch {
         }
         let mut runs = Vec::<Range<usize>>::new();
         for index in rest {
-            let Names { stream, event_type, tags, subject } = &self.names[index];
+            let FilterFields { stream, event_type, tags, subject } = &self.names[index];
             let is_seen =
                 scope.has_name(stream) || subject.as_ref().is_some_and(|it| scope.has_name(it));
             if is_seen && stream.starts_with(&filter.prefix) && filter.query.finds(event_type, tags)

@@ -1,6 +1,7 @@
-//! Writes events as JSON.
+//! Writes stored events as the JSON that readers get: upcast to the wanted schema version, and with
+//! their personal data decrypted. Pages, followers, consumer groups and transactions all use it.
 //!
-//! Their data is JSON already, and is copied as it was written. So a page is text that is written
+//! The data of an event is JSON already, and is copied as it was written. So a page is written
 //! once, without a tree of values and without a copy of each event.
 
 use std::{ops::ControlFlow, sync::Arc};
@@ -36,7 +37,8 @@ pub(crate) struct Text<'a> {
 impl Writer {
     /// Begins a text.
     pub(crate) fn text(&self) -> Text<'_> {
-        let (schemas, keys) = (self.registry.now(), KeyCache::default());
+        let schemas = self.registry.now();
+        let keys = KeyCache::default();
         Text { bytes: Vec::new(), writer: self, schemas, keys, failure: None }
     }
 }
@@ -130,7 +132,7 @@ impl Text<'_> {
     }
 }
 
-/// Adds a value, with what is before it.
+/// Appends the literal text `before`, and then the value as JSON.
 pub(crate) fn field(before: &str, value: &impl Serialize, to: &mut Vec<u8>) {
     to.extend(before.as_bytes());
     serde_json::to_writer(to, value).expect("writing to memory does not fail");

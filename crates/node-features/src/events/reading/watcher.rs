@@ -1,4 +1,8 @@
-//! The thread that reads new events for followers, and reports the failure of any store.
+//! The background thread of the event store, which has two jobs.
+//!
+//! It reads new events into the cache in `recent.rs`, for the clients that follow the store. It
+//! also polls every store for a failure, and reports that to the node's tasks, so that the node
+//! ends even if no request meets the failure. `Events` starts the thread when it opens.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -17,7 +21,7 @@ use super::{recent::Recent, text::Writer};
 /// How often the stores are asked whether they have failed, if nothing is appended.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// The thread. Dropping this ends and joins it.
+/// The handle of the thread. Dropping it ends and joins it.
 pub(crate) struct Watcher {
     recent: Arc<Recent>,
     thread: Option<JoinHandle<()>>,
@@ -31,7 +35,8 @@ impl Watcher {
         writer: Writer,
         (recent, woken): (Arc<Recent>, Receiver<()>),
     ) -> Result<Self, LogError> {
-        let (storage, tasks) = (Arc::clone(&context.storage), context.tasks.clone());
+        let storage = Arc::clone(&context.storage);
+        let tasks = context.tasks.clone();
         let reading = Arc::clone(&recent);
         let watch = move || {
             loop {
@@ -41,7 +46,7 @@ impl Watcher {
                 }
                 let mut stores = StoreName::ALL.into_iter().filter_map(|name| storage.store(name));
                 if let Some(error) = stores.find_map(|store| store.failure()) {
-                    return Some(copy(&error, storage.location()));
+                    return Some(copy_error(&error, storage.location()));
                 }
                 reading.read(&*store, &writer);
             }
@@ -71,7 +76,7 @@ impl Drop for Watcher {
 }
 
 /// A store's failure as a value of the same kind. The store keeps the original for its callers.
-fn copy(error: &LogError, location: String) -> LogError {
+fn copy_error(error: &LogError, location: String) -> LogError {
     use LogError::*;
     match error {
         Deposed { location } => Deposed { location: location.clone() },

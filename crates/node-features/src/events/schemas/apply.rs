@@ -1,4 +1,8 @@
-//! Applies schemas to events: checks new ones, and upcasts those that are read.
+//! Applies the registered schemas to events.
+//!
+//! An append is validated here, and each event is marked with the schema version that it fits. A
+//! read upcasts here: it converts an event's data from that version to the one that the reader
+//! wants, so stored events never need to be rewritten.
 
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 

@@ -1,4 +1,7 @@
-//! Ends the check of a schema when nobody waits for it any more.
+//! Cancels the check of a new schema when its request is dropped or the node stops.
+//!
+//! The check may read many stored events on a blocking thread, which dropping a future does not
+//! stop, and other checks wait behind it. So `registry.rs` gives that thread a flag to poll.
 
 use std::sync::{
     Arc,
@@ -9,7 +12,7 @@ use handfast_node_base::problem::{Problem, codes};
 use tokio::sync::watch;
 
 /// Held by the request. Dropping it cancels the work.
-pub(super) struct Caller(Arc<AtomicBool>);
+pub(super) struct CancelOnDrop(Arc<AtomicBool>);
 
 /// Held by the thread that does the work.
 pub(super) struct Cancel {
@@ -17,12 +20,12 @@ pub(super) struct Cancel {
     is_stopping: watch::Receiver<bool>,
 }
 
-pub(super) fn pair(is_stopping: watch::Receiver<bool>) -> (Caller, Cancel) {
+pub(super) fn pair(is_stopping: watch::Receiver<bool>) -> (CancelOnDrop, Cancel) {
     let has_left = Arc::new(AtomicBool::new(false));
-    (Caller(Arc::clone(&has_left)), Cancel { has_left, is_stopping })
+    (CancelOnDrop(Arc::clone(&has_left)), Cancel { has_left, is_stopping })
 }
 
-impl Drop for Caller {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }

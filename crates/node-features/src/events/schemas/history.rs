@@ -1,4 +1,8 @@
-//! Tries new versions of a schema on the events that are stored.
+//! Tests new versions of a schema against the events that are already stored, before `registry.rs`
+//! accepts them.
+//!
+//! A version that cannot read an old event would make later reads fail. The first schema of a type
+//! is tested against all of its events, and later versions against a sample.
 
 use std::ops::ControlFlow;
 
@@ -24,7 +28,7 @@ const SAMPLE: u64 = 100_000;
 /// The same in bytes, where an event counts once for each new version.
 const SAMPLE_BYTES: usize = 256 << 20;
 const PAGE: usize = 1_000;
-const FOREIGN: &str = "it cannot read an event of this type outside the token's scope";
+const OUT_OF_SCOPE_REASON: &str = "it cannot read an event of this type outside the token's scope";
 
 /// Checks that the versions after the `known` ones read the stored events that they must read.
 /// Returns how many events in the scope were tried. Blocks.
@@ -48,7 +52,7 @@ pub(super) fn try_on(
             refusal = try_one(&event, versions, known).err();
             match scope.has_name(event.stream) {
                 true => own += 1,
-                false => refusal = refusal.take().map(|_| FOREIGN.into()),
+                false => refusal = refusal.take().map(|_| OUT_OF_SCOPE_REASON.into()),
             }
             match refusal.is_none() && !cancel.is_set() && wants_more(tried, bytes) {
                 true => ControlFlow::Continue(()),
@@ -64,7 +68,8 @@ pub(super) fn try_on(
 }
 
 fn try_one(event: &Recorded<'_>, versions: &Versions, known: usize) -> Result<(), String> {
-    let (writer, data) = (written_in(event), json(event.data));
+    let writer = written_in(event);
+    let data = json(event.data);
     versions.check_stored(data, writer, known).map_err(|(reader, why)| {
         let Recorded { position, stream, .. } = event;
         format!(

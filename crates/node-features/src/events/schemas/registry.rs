@@ -1,4 +1,8 @@
-//! The registered schemas: a stream for each event type, with an event for each version.
+//! Registers the schemas of event types, and keeps them all in memory for appends and reads.
+//!
+//! A new version is accepted only if it is compatible with the earlier versions and with the stored
+//! events, because it cannot be changed later. Schemas are durable in an internal event store, with
+//! a stream for each event type and an event for each version.
 
 use std::{
     collections::BTreeMap,
@@ -48,7 +52,8 @@ pub(crate) struct Registry {
     parts: AtomicUsize,
     /// One schema is registered at a time.
     adding: Arc<Mutex<()>>,
-    /// One is only checked at a time. Readers may ask for that, so it must not delay the other.
+    /// One schema at a time is checked without being registered. Readers may ask for that, so it
+    /// has its own lock and does not delay registrations.
     checking: Arc<Mutex<()>>,
 }
 
@@ -130,12 +135,14 @@ pub(super) async fn offer(
     let turn = Arc::clone(if keeps { adding } else { checking }).lock_owned().await;
     let (_caller, cancel) = cancel::pair(events.ending());
     let offer = move |events: &Events, store: &dyn NodeStore| {
-        // The turn lasts until the work has noticed that its caller is gone.
-        let (_turn, registry) = (turn, events.schemas());
+        // The lock is held until the work has noticed that its caller is gone.
+        let _turn = turn;
+        let registry = events.schemas();
         let known = registry.now().0.get(&declared.event_type).cloned().unwrap_or_default();
         let (versions, events_tried) =
             checked((store, events.scope()), &declared, &known, &cancel)?;
-        let (version, new) = (versions.last() as u32, (versions.last() - known.last()) as u32);
+        let version = versions.last() as u32;
+        let new = (versions.last() - known.last()) as u32;
         let event_type = declared.event_type;
         registry.check_room(&versions, &known)?;
         if keeps && new > 0 {

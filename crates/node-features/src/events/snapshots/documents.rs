@@ -1,5 +1,10 @@
-//! A document for each snapshot: a line with its subjects, and then the snapshot, encrypted with a
-//! key that is made of theirs. A damaged one cannot be decrypted, so none needs to be durable.
+//! Stores the snapshot of each stream as one document, and returns it only while the stream still
+//! has the events that it was computed from.
+//!
+//! A document is a line that lists its subjects (the persons whose data it holds), and then the
+//! encrypted snapshot. The key is derived from the subjects' keys, so forgetting one subject makes
+//! the snapshot unreadable. A damaged document cannot be decrypted either, so none needs to be
+//! durable.
 
 use std::{ops::ControlFlow, sync::Arc};
 

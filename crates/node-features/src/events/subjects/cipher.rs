@@ -1,4 +1,8 @@
-//! Encryption with ChaCha20-Poly1305 and random nonces.
+//! Encrypts and decrypts with ChaCha20-Poly1305 and random nonces.
+//!
+//! The personal data of events and the snapshots of streams are stored in this way, so that
+//! destroying a key erases them. The cipher is authenticated: a wrong key or a damaged text gives
+//! `None`, and never wrong data.
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use sha2::{Digest as _, Sha256};
@@ -20,7 +24,8 @@ impl Key {
 
     /// Encrypts a text. The result ends with its tag and its nonce.
     pub(crate) fn seal(&self, text: &[u8]) -> Vec<u8> {
-        let (nonce, mut sealed) = (random::<NONCE_LEN>(), text.to_vec());
+        let nonce = random::<NONCE_LEN>();
+        let mut sealed = text.to_vec();
         self.cipher()
             .seal_in_place_append_tag(
                 Nonce::assume_unique_for_key(nonce),
@@ -35,7 +40,8 @@ impl Key {
     /// Decrypts; `None` if it was sealed with another key, or was changed.
     pub(crate) fn open(&self, sealed: &[u8]) -> Option<Vec<u8>> {
         let (text, nonce) = sealed.split_last_chunk()?;
-        let (mut text, nonce) = (text.to_vec(), Nonce::assume_unique_for_key(*nonce));
+        let mut text = text.to_vec();
+        let nonce = Nonce::assume_unique_for_key(*nonce);
         let length = self.cipher().open_in_place(nonce, Aad::empty(), &mut text).ok()?.len();
         text.truncate(length);
         Some(text)

@@ -1,7 +1,9 @@
-//! The keys of subjects.
+//! Creates, reads and destroys the encryption keys of subjects, the persons whose data in events
+//! must be erasable.
 //!
-//! Each subject has a stream in a store of its own. To forget it appends `Forgotten` and cuts the
-//! stream before that, which overwrites the key on disk. Later personal data gets a new `Key`.
+//! Each subject has a stream in an internal event store. To forget a subject appends `Forgotten`
+//! and deletes the stream's earlier events, which overwrites the key on disk. Later personal data
+//! gets a new `Key`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +32,7 @@ use crate::events::side::SideStore;
 const KEY: &str = "Key";
 const FORGOTTEN: &str = "Forgotten";
 /// How many of the last records a start looks through: more than can be under way at a crash.
-const LATELY: u64 = 100_000;
+const RECOVERED_RECORDS_MAX: u64 = 100_000;
 /// The longest wait until a key is overwritten.
 const OVERWRITE_WITHIN: Duration = Duration::from_secs(10);
 
@@ -39,10 +41,10 @@ pub(crate) struct Subjects(SideStore);
 
 /// What is stored of a subject.
 #[derive(Default)]
-pub(super) struct Stored {
-    /// With its time.
+pub(super) struct StoredSubject {
+    /// The current key, with the time of its creation in milliseconds.
     pub key: Option<(Key, u64)>,
-    /// The last time.
+    /// The last destruction of a key of this subject.
     pub forgotten: Option<Forgotten>,
     version: Version,
 }
@@ -68,11 +70,11 @@ impl Subjects {
         Self(SideStore { storage: Arc::clone(storage), name: StoreName::Subjects })
     }
 
-    pub(super) fn stored(&self, name: &str) -> Result<Stored, Problem> {
-        let Some(engine) = self.0.get() else { return Ok(Stored::default()) };
+    pub(super) fn stored(&self, name: &str) -> Result<StoredSubject, Problem> {
+        let Some(engine) = self.0.get() else { return Ok(StoredSubject::default()) };
         let mut before = None;
         loop {
-            let mut stored = Stored::default();
+            let mut stored = StoredSubject::default();
             let stream = engine.read_stream(name, From::Up(1), 2, &mut |event| {
                 match event.data.try_into() {
                     Ok(key) => stored.key = Some((Key(key), event.at_ms)),
@@ -84,18 +86,18 @@ impl Subjects {
             let stream = stream.map_err(unreadable)?;
             // Otherwise it was cut while it was read. Then there is a newer state.
             if stored.version == stream.last || before.replace(stream.last) == Some(stream.last) {
-                return Ok(Stored { version: stream.last, ..stored });
+                return Ok(StoredSubject { version: stream.last, ..stored });
             }
             engine.wait(engine.last_position(), Duration::from_millis(10));
         }
     }
 
     pub(super) fn show(&self, name: String) -> Result<wire::Subject, Problem> {
-        let Stored { key, forgotten, version: 1.. } = self.stored(&name)? else {
+        let StoredSubject { key, forgotten, version: 1.. } = self.stored(&name)? else {
             return Err(unknown(&name));
         };
-        let (key_since_ms, forgotten_at_ms) =
-            (key.map(|key| key.1), forgotten.map(|last| last.at_ms));
+        let key_since_ms = key.map(|key| key.1);
+        let forgotten_at_ms = forgotten.map(|last| last.at_ms);
         Ok(wire::Subject { name, key_since_ms, forgotten_at_ms })
     }
 
@@ -112,14 +114,16 @@ impl Subjects {
                     continue;
                 }
                 match self.stored(name)? {
-                    Stored { key: Some(key), .. } => drop(keys.insert(*name, key)),
-                    Stored { version, .. } => add(&mut append, name, version, KEY, &Key::new().0),
+                    StoredSubject { key: Some(key), .. } => drop(keys.insert(*name, key)),
+                    StoredSubject { version, .. } => {
+                        add(&mut append, name, version, KEY, &Key::new().0)
+                    }
                 }
             }
             if append.events.is_empty() {
                 return Ok(keys);
             }
-            self.offer(append)?;
+            self.append_unless_changed(append)?;
             stop_point::reach("after_key_made");
         }
     }
@@ -128,7 +132,7 @@ impl Subjects {
     /// forgotten: with its new key, data from before could be kept.
     pub(crate) fn key_of_all(&self, names: &BTreeSet<String>) -> Option<Key> {
         let keys = names.iter().map(|name| match self.stored(name) {
-            Ok(Stored { key: Some((key, _)), forgotten: None, .. }) => Some(key),
+            Ok(StoredSubject { key: Some((key, _)), forgotten: None, .. }) => Some(key),
             _ => None,
         });
         Some(Key::of_all(&keys.collect::<Option<Vec<_>>>()?))
@@ -140,9 +144,10 @@ impl Subjects {
         let Some(engine) = self.0.get() else { return Ok(Vec::new()) };
         let items = vec![Item { types: vec![FORGOTTEN.into()], tags: Vec::new() }];
         let filter = Filter { query: Query { items }, ..Filter::default() };
-        let (mut all, last) = (Vec::new(), engine.last_position());
+        let mut all = Vec::new();
+        let last = engine.last_position();
         let is_restored = !matches!(Restored::of(&*self.0.storage), Ok(None));
-        let mut after = if is_restored { 0 } else { last.saturating_sub(LATELY) };
+        let mut after = if is_restored { 0 } else { last.saturating_sub(RECOVERED_RECORDS_MAX) };
         while after < last {
             after = engine.read(after, &filter, EVENTS_MAX, &mut |event| {
                 all.push(Forgotten::of(&event));
@@ -152,7 +157,8 @@ impl Subjects {
         Ok(all)
     }
 
-    /// Destroys the key of a subject. Without a key it returns the last time, unless `anyway`.
+    /// Destroys the key of a subject. If the subject has no key, this returns the previous
+    /// destruction, unless `anyway` asks to record a new one.
     pub(super) fn forget(
         &self,
         name: &str,
@@ -161,15 +167,17 @@ impl Subjects {
     ) -> Result<Forgotten, Problem> {
         let forgotten = loop {
             let version = match self.stored(name)? {
-                Stored { key: None, forgotten: Some(forgotten), .. } if !anyway => break forgotten,
-                Stored { version: 0, .. } if !anyway => return Err(unknown(name)),
-                Stored { version, .. } => version,
+                StoredSubject { key: None, forgotten: Some(forgotten), .. } if !anyway => {
+                    break forgotten;
+                }
+                StoredSubject { version: 0, .. } if !anyway => return Err(unknown(name)),
+                StoredSubject { version, .. } => version,
             };
             let changes = vec![Change::Cut { stream: name.into(), before: version + 1 }];
             let mut append = Append { changes, ..Append::default() };
             add(&mut append, name, version, FORGOTTEN, &[]);
             append.events[0].metadata = why.into();
-            self.offer(append)?;
+            self.append_unless_changed(append)?;
             anyway = false;
         };
         let began = Instant::now();
@@ -184,7 +192,7 @@ impl Subjects {
     }
 
     /// Appends, unless another request has changed one of the subjects. Callers read them again.
-    fn offer(&self, append: Append) -> Result<(), Problem> {
+    fn append_unless_changed(&self, append: Append) -> Result<(), Problem> {
         match self.0.append(append) {
             Ok(_) | Err(Refusal::Conflict(_)) => Ok(()),
             Err(refusal) => Err(refusal.into()),
@@ -194,7 +202,9 @@ impl Subjects {
 
 /// Adds an event to a subject's stream that is at this version.
 fn add(append: &mut Append, name: &str, version: Version, event_type: &str, data: &[u8]) {
-    let (stream, event_type, data) = (name.to_owned(), event_type.into(), data.into());
+    let stream = name.to_owned();
+    let event_type = event_type.into();
+    let data = data.into();
     append.checks.push(Check::Stream { stream: stream.clone(), expect: Expect::Version(version) });
     append.events.push(Event { stream, event_type, data, ..Event::default() });
 }

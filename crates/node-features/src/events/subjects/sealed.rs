@@ -1,7 +1,9 @@
-//! The personal data of an event, as it is stored.
+//! Encrypts the personal data of events at an append, and decrypts it at a read. Each subject, the
+//! person whom the data is about, has its own key, so that its data can be erased alone.
 //!
-//! For each subject there is its name and its encrypted JSON, each with its length before it, and
-//! then the time of the key. Null is stored as nothing, and needs no key.
+//! For each subject, the event stores the name and the encrypted JSON, each with its length before
+//! it, and then the time of the key. That time tells a key that was destroyed from one that is
+//! lost. Null is stored as nothing, and needs no key.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +13,7 @@ use handfast_node_base::problem::{Problem, codes};
 use handfast_runtime::now_ms;
 use handfast_wire::RawJson;
 
-use super::{Subjects, cipher::Key, keys::Stored};
+use super::{Subjects, cipher::Key, keys::StoredSubject};
 
 /// The personal data of an event, by subject.
 pub(crate) type Personal = BTreeMap<String, RawJson>;
@@ -22,9 +24,9 @@ const CACHED_MAX: usize = 1_024;
 /// The subjects of events that are read together, so that each is read from its store once. It must
 /// not outlive that read, since a subject may be forgotten at any time.
 #[derive(Default)]
-pub(crate) struct KeyCache(BTreeMap<String, Cached>);
+pub(crate) struct KeyCache(BTreeMap<String, CachedKey>);
 
-struct Cached {
+struct CachedKey {
     key: Option<Key>,
     forgotten_ms: Option<u64>,
 }
@@ -34,7 +36,7 @@ impl KeyCache {
         self.0.clear();
     }
 
-    fn insert(&mut self, name: &str, cached: Cached) {
+    fn insert(&mut self, name: &str, cached: CachedKey) {
         if self.0.len() >= CACHED_MAX {
             self.clear();
         }
@@ -42,7 +44,7 @@ impl KeyCache {
     }
 }
 
-impl Cached {
+impl CachedKey {
     /// The data, which is null if its key was destroyed. `None` if that key is not known.
     fn open(&self, sealed: &[u8], key_ms: u64) -> Option<RawJson> {
         let text = self.key.and_then(|key| String::from_utf8(key.open(sealed)?).ok());
@@ -73,7 +75,8 @@ impl Subjects {
         event: &Recorded<'_>,
         cache: &mut KeyCache,
     ) -> Result<Personal, Problem> {
-        let (mut personal, mut rest) = (Personal::new(), event.sealed);
+        let mut personal = Personal::new();
+        let mut rest = event.sealed;
         while let Some((name, sealed)) = part(&mut rest).zip(part(&mut rest))
             && let Some(key_ms) = varint::read(&mut rest)
         {
@@ -81,9 +84,9 @@ impl Subjects {
             let mut data = cache.0.get(&name).and_then(|cached| cached.open(sealed, key_ms));
             // The subject may have a newer key than the cache.
             if data.is_none() {
-                let Stored { key, forgotten, .. } = self.stored(&name)?;
+                let StoredSubject { key, forgotten, .. } = self.stored(&name)?;
                 let forgotten_ms = forgotten.map(|last| last.at_ms);
-                let cached = Cached { key: key.map(|(key, _)| key), forgotten_ms };
+                let cached = CachedKey { key: key.map(|(key, _)| key), forgotten_ms };
                 data = cached.open(sealed, key_ms);
                 cache.insert(&name, cached);
             }

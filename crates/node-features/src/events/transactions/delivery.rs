@@ -1,6 +1,9 @@
-//! Deliveries to the event store: a message is appended as an event.
+//! Appends a message of a transaction as an event, when the message is addressed to the event store
+//! instead of a service or broker.
 //!
-//! The event has the id of the message, so a repeat appends nothing.
+//! The coordinator may deliver a message more than once. The event has the id of the message, so a
+//! repeat appends nothing. `check_delivery` lets the coordinator refuse a message early that the
+//! store would never take.
 
 use std::collections::BTreeMap;
 
@@ -23,8 +26,8 @@ impl Events {
             return Reply::Done(Proof::default());
         };
         match problem.wire() {
-            said if said.code == codes::NOT_WRITTEN.name => Reply::Unknown(problem.line()),
-            said if said.retryable => Reply::Unsent(problem.line()),
+            error if error.code == codes::NOT_WRITTEN.name => Reply::Unknown(problem.line()),
+            error if error.retryable => Reply::Unsent(problem.line()),
             _ => Reply::Broken(problem.line()),
         }
     }
@@ -55,10 +58,13 @@ fn append_of(call: &Call) -> Result<AppendEvents, Problem> {
     let bad = |why| Problem::new(&codes::BAD_EVENTS, format!("it is no message: {why}"));
     let mut message: BTreeMap<String, RawJson> = serde_json::from_str(&call.body).map_err(bad)?;
     let mut text = |name: &str| message.remove(name).and_then(|it| it.read::<String>().ok());
-    let (id, event_type, time) = (text("id"), text("type").unwrap_or_default(), text("time"));
+    let id = text("id");
+    let event_type = text("type").unwrap_or_default();
+    let time = text("time");
     let data = message.remove("data").unwrap_or_default();
     message.retain(|name, _| METADATA.contains(&name.as_str()));
-    let (stream, metadata) = (call.path.clone(), RawJson::of(&message).map_err(bad)?);
+    let stream = call.path.clone();
+    let metadata = RawJson::of(&message).map_err(bad)?;
     let event = NewEvent { stream, event_type, id, time, data, metadata, ..NewEvent::default() };
     Ok(AppendEvents { events: vec![event], ..AppendEvents::default() })
 }

@@ -1,7 +1,9 @@
-//! The event store as a participant of transactions.
+//! Makes the event store a participant in two-phase commit, so that events commit atomically with
+//! changes in databases. The coordinator calls it through the trait `Participant`.
 //!
-//! A branch is prepared in the store under its id, and the store keeps its checks true until the
-//! branch ends. What it has prepared is in its list of branches in doubt, where recovery finds it.
+//! A branch is prepared in the store under its id, and the store keeps the branch's checks true
+//! until it commits or rolls back. A conflicting branch waits, as for a lock of a database. After a
+//! crash, recovery finds the prepared branches in the store's list of branches in doubt.
 
 mod calls;
 mod reader;
@@ -45,7 +47,7 @@ pub const EVENTS: &str = "events";
 const WAIT: Duration = Duration::from_secs(5);
 /// Most time to wait for a commit that is on its way. It takes one sync.
 const END_WAIT: Duration = Duration::from_secs(1);
-/// Most ends of branches that are kept for those who wait for one.
+/// The capacity of the channel that tells waiting branches which branches have ended.
 const ENDS_MAX: usize = 1_024;
 
 /// The event store of a node as a participant.
@@ -53,7 +55,7 @@ const ENDS_MAX: usize = 1_024;
 pub struct EventStore {
     events: Events,
     cluster: Cluster,
-    /// The branches that were told to end.
+    /// Announces each branch that was told to commit or roll back.
     ended: broadcast::Sender<BranchId>,
     /// The branches that wait, each with the one that it waits for.
     waits: Mutex<BTreeMap<BranchId, BranchId>>,
@@ -91,7 +93,7 @@ impl EventStore {
             Ok(admitted) => admitted,
             Err(why) => return Prepared::no(why),
         };
-        // It locks first, so what it then reads stays true, however busy the store is.
+        // The branch locks first, so what it then reads stays true, however busy the store is.
         let prepared = self.prepare_append(&branch, asked, within.min(WAIT)).await;
         let (Vote::Yes(_), Some(read)) = (&prepared.vote, read) else { return prepared };
         let left = until.saturating_duration_since(Instant::now());
@@ -114,7 +116,8 @@ impl EventStore {
         work: &Work,
     ) -> Result<((Append, AppendParts), Option<Selection>), Refusal> {
         let work = parsed(work)?;
-        let (holds_streams, (wanted, read)) = (work.holds_streams, work.split());
+        let holds_streams = work.holds_streams;
+        let (wanted, read) = work.split();
         let read = read.map(Selection::new).transpose().map_err(refused)?;
         let admitted = self.events.admitted(wanted).await;
         let (mut append, mut parts) = admitted.map_err(|problem| problem.refusal())?;
@@ -179,7 +182,7 @@ impl EventStore {
     /// Ends a branch. `against` is the end that it must not have had.
     async fn end(&self, branch: BranchId, command: Command, against: BranchState) -> Ack {
         let ended = self.events.carry_out(command).await;
-        // Perhaps nobody waits.
+        // Sending fails if no branch waits, which does no harm.
         let _ = self.ended.send(branch);
         match ended {
             Ok(_) => Ack::Finished,
@@ -202,7 +205,8 @@ impl EventStore {
 
     /// Waits a moment for the end of a branch. Returns whether it is no longer prepared.
     async fn ends(&self, branch: &BranchId) -> Result<bool, Unreachable> {
-        let (until, name) = (Instant::now() + END_WAIT, branch.to_string());
+        let until = Instant::now() + END_WAIT;
+        let name = branch.to_string();
         loop {
             let mut ended = self.ended.subscribe();
             let prepared =
@@ -246,7 +250,7 @@ impl Participant for EventStore {
     fn reader(&self, _: Duration) -> Pending<'_, Result<Box<dyn Reader>, Refusal>> {
         Box::pin(async {
             self.events.check_active().await.map_err(refused)?;
-            Ok(Box::new(reader::UpTo { events: self.events.clone(), last: 0 }) as _)
+            Ok(Box::new(reader::SnapshotReader { events: self.events.clone(), last: 0 }) as _)
         })
     }
 
@@ -285,7 +289,8 @@ impl Participant for EventStore {
         Box::pin(async {
             let prepared =
                 |store: &dyn NodeStore| store.prepared().map_err(|error| error.to_string());
-            let (mut found, now_ms) = (InDoubt::default(), now_ms());
+            let mut found = InDoubt::default();
+            let now_ms = now_ms();
             for (branch, at_ms) in self.ask(prepared).await? {
                 let age_ms = now_ms.saturating_sub(at_ms);
                 found.add(&self.cluster, BranchId::parse(&branch), Some(age_ms));

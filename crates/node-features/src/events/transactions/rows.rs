@@ -1,4 +1,9 @@
-//! The events that a branch reads, as rows.
+//! Carries out the `read` of a transaction's branch at the event store, and returns the events as
+//! rows.
+//!
+//! With rows, callers and later steps use the result as they use that of an SQL statement, and the
+//! same limit of bytes applies. The participant calls this after it has prepared the branch, and a
+//! snapshot's reader calls it with its fixed position.
 
 use std::{ops::ControlFlow, time::Duration};
 
@@ -32,7 +37,7 @@ const COLUMNS: &str =
 /// Most bytes of the events as JSON, as for the rows of a statement.
 const BYTES_MAX: usize = 1 << 20;
 
-/// A read that is checked.
+/// The validated `read` of a branch.
 pub(crate) struct Selection {
     stream: Option<String>,
     filter: Filter,
@@ -148,14 +153,19 @@ impl Scan {
             (Some(_), true) if !has_end => Version::MAX,
             (Some(stream), true) => pages::version_after(store, stream, before - 1)?,
         };
-        let (range, rows) = ((after, before), Vec::new());
+        let range = (after, before);
+        let rows = Vec::new();
         Ok(Self { selection, range, next, rows, bytes: 0, is_over: false, failure: None })
     }
 
     fn page(&mut self, store: &dyn NodeStore, writer: &Writer) -> Result<(), Problem> {
         let Selection { stream, filter, backwards, .. } = &self.selection;
-        let (stream, filter, backwards) = (stream.clone(), filter.clone(), *backwards);
-        let ((after, before), from, mut text) = (self.range, self.next, writer.text());
+        let stream = stream.clone();
+        let filter = filter.clone();
+        let backwards = *backwards;
+        let (after, before) = self.range;
+        let from = self.next;
+        let mut text = writer.text();
         // One more than can be returned shows that there are too many.
         let wanted = self.selection.limit.unwrap_or(LIMIT_MAX + 1) - self.rows.len();
         let searches = self.selection.narrowing.correlationid.is_some();
@@ -186,7 +196,8 @@ impl Scan {
     }
 
     fn visit(&mut self, event: &Recorded<'_>, text: &mut Text<'_>) -> ControlFlow<()> {
-        let (is_early, is_late) = (event.position <= self.range.0, event.position >= self.range.1);
+        let is_early = event.position <= self.range.0;
+        let is_late = event.position >= self.range.1;
         self.is_over = if self.selection.backwards { is_early } else { is_late };
         let is_found = self.selection.filter.query.finds(event.event_type, &event.tags)
             && self.selection.narrowing.correlates(event);
@@ -224,7 +235,8 @@ impl Scan {
     }
 
     fn end(self) -> Result<Rows, Refusal> {
-        let (count, is_too_large) = (self.rows.len() as u64, self.is_too_large());
+        let count = self.rows.len() as u64;
+        let is_too_large = self.is_too_large();
         let is_wrong = |rows: &u64| if is_too_large { *rows < count } else { *rows != count };
         if let Some(rows) = self.selection.rows.filter(is_wrong) {
             let more = if is_too_large { " or more" } else { "" };

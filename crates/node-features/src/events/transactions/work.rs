@@ -1,4 +1,9 @@
-//! The work of a branch at the event store.
+//! Defines what a transaction's branch does at the event store: an append, its checks, and an
+//! optional read.
+//!
+//! The coordinator treats this work as opaque JSON, which it logs and passes to the participant. It
+//! calls `checked` when the request arrives, so that an invalid branch is refused before any other
+//! branch is prepared.
 
 use std::collections::BTreeSet;
 
@@ -57,7 +62,8 @@ impl BranchWork {
 /// The first limit that it breaks.
 pub fn checked(work: impl Into<BranchWork>) -> Result<Work, Problem> {
     let work = work.into();
-    let (text, (wanted, read)) = (work.text(), work.split());
+    let text = work.text();
+    let (wanted, read) = work.split();
     read.map(Selection::new).transpose()?;
     let of_expect = format!("checks[{}].stream", wanted.checks.len());
     match limits::check_append(&checks::append(wanted, &Default::default())?.0) {

@@ -1,5 +1,7 @@
-//! Watches the clock. The times of events never go back, so a clock that was ahead once keeps all
-//! later events ahead, until an operator resets it.
+//! Warns when the machine's clock jumps ahead, or the event store's clock is ahead of it.
+//!
+//! The times of events never go back, so a clock that was ahead once keeps all later events ahead,
+//! until an operator resets it. The maintenance task runs this check regularly.
 
 use std::time::{Duration, Instant};
 
@@ -20,14 +22,15 @@ pub(crate) fn ahead_ms(store: &dyn NodeStore) -> u64 {
 /// Logs warnings about the clock.
 #[derive(Default)]
 pub(crate) struct ClockWatch {
-    /// The last look, by both clocks.
+    /// The time of the last check, by the monotonic clock and by the wall clock.
     looked: Option<(Instant, u64)>,
     warned: Option<Instant>,
 }
 
 impl ClockWatch {
     pub(crate) fn look(&mut self, store: &dyn NodeStore) {
-        let (now, wall_ms) = (Instant::now(), now_ms());
+        let now = Instant::now();
+        let wall_ms = now_ms();
         if let Some((then, then_ms)) = self.looked.replace((now, wall_ms)) {
             let jump_ms = wall_ms.saturating_sub(then_ms + (now - then).as_millis() as u64);
             if jump_ms > TOLERANCE_MS {

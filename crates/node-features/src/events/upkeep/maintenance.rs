@@ -1,5 +1,9 @@
-//! What the event store does in the background: it deletes events that have expired, gives the
-//! space of deleted events back, and watches the clock.
+//! The background task of the event store, which runs from `Events::begin_maintenance` until the
+//! store closes.
+//!
+//! It deletes the events that retention rules have expired, returns the disk space of deleted
+//! events, and watches the clock. It works in small batches with pauses, so that requests are not
+//! delayed. To "cut" a stream means to delete its events before a version.
 
 use std::{
     ops::ControlFlow,
@@ -40,8 +44,9 @@ pub(crate) async fn maintain(events: Events) {
 }
 
 async fn run(events: &Events) {
-    let (mut clock, mut expire_at, mut reclaim_at) =
-        (ClockWatch::default(), Instant::now(), Instant::now());
+    let mut clock = ClockWatch::default();
+    let mut expire_at = Instant::now();
+    let mut reclaim_at = Instant::now();
     while events.open_store().map(|store| clock.look(store)).is_ok() {
         if Instant::now() >= expire_at {
             let pause = expire(events).await.map(|searched| searched * PAUSE_FACTOR);
@@ -98,7 +103,7 @@ async fn expire(events: &Events) -> Result<Duration, Problem> {
     Ok(searched)
 }
 
-/// What was done for some of the streams of a rule.
+/// The result of applying a rule to one batch of its streams.
 #[derive(Default)]
 struct Expired {
     cut: Vec<String>,
@@ -114,7 +119,8 @@ fn expire_part(
     target: &Target,
     after: &str,
 ) -> Result<Expired, Problem> {
-    let (mut rules, began) = (events.retention().rules(), Instant::now());
+    let mut rules = events.retention().rules();
+    let began = Instant::now();
     let has_limit = |rule: &&RetentionRule| rule.max_age_ms.or(rule.max_count).is_some();
     let Some(rule) = rules.by_target.get(target).filter(has_limit).cloned() else {
         return Ok(Expired::default());

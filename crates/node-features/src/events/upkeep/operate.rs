@@ -1,4 +1,8 @@
-//! Operator commands for the event store: retention rules and resets.
+//! The operator commands of the event store, which the server's routes call.
+//!
+//! They list, set and remove retention rules. They also reset two values that otherwise only rise,
+//! and so would never recover from a wrong value: the newest fencing token of a lock, and the
+//! store's clock. Each change is logged with the operator's name.
 
 use handfast_events::store::{Command, Reset};
 use handfast_node_base::problem::Problem;

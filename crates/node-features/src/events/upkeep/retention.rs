@@ -1,7 +1,9 @@
-//! Retention rules, and the clock by which events expire.
+//! Stores the retention rules, which limit the age or number of a stream's events; `maintenance.rs`
+//! applies them.
 //!
-//! Each change of a rule is an event in a small store, which also has the audit trail. If that
-//! store is lost, no events are deleted.
+//! Each change of a rule is an event in a small internal store, which also has the audit trail. If
+//! that store is lost, no events are deleted. Ages are measured by a clock of their own, so that a
+//! jump of the machine's clock cannot expire everything at once.
 
 use std::{
     collections::BTreeMap,
@@ -35,14 +37,14 @@ const AGE_MS_MIN: u64 = 1_000;
 const JUMP_MS_MAX: u64 = 60 * 60 * 1_000;
 const SAVE_CLOCK_EVERY_MS: u64 = 60_000;
 
-/// The streams of a rule.
+/// The streams to which a rule applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Target {
     Stream(String),
     Prefix(String),
 }
 
-/// The retention of a node. Its calls block.
+/// The retention rules of a node. Its calls block.
 pub(crate) struct Retention {
     store: SideStore,
     /// Has the last time of [`Rules::clock_ms`].
@@ -82,7 +84,9 @@ impl Target {
 impl Retention {
     pub(crate) fn open(storage: &Arc<dyn Storage>) -> Result<Self, LogError> {
         let store = SideStore { storage: Arc::clone(storage), name: StoreName::Retention };
-        let (mut by_target, mut changed_ms, mut after) = (BTreeMap::new(), 0, 0);
+        let mut by_target = BTreeMap::new();
+        let mut changed_ms = 0;
+        let mut after = 0;
         let mut last = u64::MAX;
         while let Some(engine) = store.get().filter(|_| after < last) {
             let from = after + 1;
@@ -105,7 +109,8 @@ impl Retention {
         let documents = storage.documents(Collection::State);
         let saved = documents.get(Collection::RETENTION_CLOCK).ok().flatten();
         let saved = saved.and_then(|text| str::from_utf8(&text).ok()?.parse().ok());
-        let (clock_ms, advanced_at) = (saved.unwrap_or(changed_ms), Instant::now());
+        let clock_ms = saved.unwrap_or(changed_ms);
+        let advanced_at = Instant::now();
         let rules =
             Rules { by_target, clock_ms, advanced_at, saved_ms: clock_ms, is_behind: false };
         Ok(Self { store, documents, rules: Mutex::new(rules), changed: Notify::new() })
@@ -116,7 +121,8 @@ impl Retention {
     }
 
     pub(crate) fn set(&self, rule: RetentionRule) -> Result<RetentionRules, Problem> {
-        let (target, mut rules) = (Target::of(&rule)?, self.rules());
+        let target = Target::of(&rule)?;
+        let mut rules = self.rules();
         if rule.max_age_ms.is_some_and(|age_ms| age_ms < AGE_MS_MIN) {
             return Err(invalid("max_age_ms", format!("must be at least {AGE_MS_MIN}")).into());
         }
@@ -148,7 +154,8 @@ impl Retention {
 
     fn record(&self, event_type: &str, rule: &RetentionRule) -> Result<(), Problem> {
         let data = serde_json::to_vec(rule).expect("its keys are texts");
-        let (stream, event_type) = (STREAM.into(), event_type.into());
+        let stream = STREAM.into();
+        let event_type = event_type.into();
         let events = vec![Event { stream, event_type, data, ..Event::default() }];
         self.store.append(Append { events, ..Append::default() })?;
         self.changed.notify_one();
@@ -157,7 +164,8 @@ impl Retention {
 
     /// The time from which ages are counted now.
     pub(crate) fn now_ms(&self, rules: &mut Rules) -> u64 {
-        let (now, wall_ms) = (Instant::now(), now_ms());
+        let now = Instant::now();
+        let wall_ms = now_ms();
         let elapsed = now - std::mem::replace(&mut rules.advanced_at, now);
         rules.clock_ms = advanced(rules.clock_ms, wall_ms, elapsed);
         let was_behind = std::mem::replace(&mut rules.is_behind, rules.clock_ms < wall_ms);

@@ -1,4 +1,9 @@
-//! Makes an append of a request: its data is checked against schemas, and personal data is sealed.
+//! Handles a request to append events: validates it, checks the data against the schemas, encrypts
+//! personal data, and passes it to the store.
+//!
+//! Direct appends, delivered messages and the branches of transactions all pass through here, so
+//! the same rules hold for each. A repeated append succeeds even if a newer schema would refuse it,
+//! because its first response may have been lost.
 
 use handfast_events::{
     limits,
@@ -36,8 +41,9 @@ impl Events {
     ) -> Result<wire::AppendedEvents, Problem> {
         let (mut append, parts, admitted) = self.admit(asked).await?;
         if let Err(problem) = admitted {
-            // It may have been appended before the schema changed, and its answer was lost. The
-            // store looks for the ids first, and otherwise appends nothing, as this check fails.
+            // The events may have been appended before the schema changed, and its answer was lost.
+            // The store looks for the ids first, and otherwise appends nothing, as this check
+            // fails.
             let never = Check::Stream { stream: "-".into(), expect: Expect::Version(Version::MAX) };
             append.checks = vec![never];
             let before = self.carry_out(Command::Append(append)).await;
@@ -62,7 +68,7 @@ impl Events {
         admitted.map(|()| (append, parts))
     }
 
-    /// Reads a request. Returns its events also if they do not fit their schemas.
+    /// Validates a request. Returns its events also if they do not fit their schemas.
     async fn admit(
         &self,
         asked: wire::AppendEvents,

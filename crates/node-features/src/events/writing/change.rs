@@ -1,4 +1,9 @@
-//! Closes streams, and deletes their events.
+//! The requests that close a stream, delete its events before a version ("cut"), or delete all of
+//! them.
+//!
+//! Each can have an expected version and a fencing token as conditions. A deletion also removes the
+//! stream's snapshot, and reports the stream to the node, so that copies of the events are erased
+//! too.
 
 use handfast_events::{
     NodeStore,
@@ -73,7 +78,8 @@ async fn change(
 ) -> Result<wire::StreamState, Problem> {
     events.scope().check_name("stream", change.stream())?;
     events.scope().check_fence_lock(fence.as_ref())?;
-    let (name, what) = (change.stream().to_owned(), format!("{change:?}"));
+    let name = change.stream().to_owned();
+    let what = format!("{change:?}");
     let deletes = matches!(change, Change::Cut { .. });
     let expect = expect.map(checks::expect);
     let checks = expect.map(|expect| Check::Stream { stream: name.clone(), expect });
@@ -92,7 +98,7 @@ async fn change(
     }
     let found = name.clone();
     let read = move |owner: &Events, store: &dyn NodeStore| {
-        // It was computed from the deleted events.
+        // The snapshot was computed from the deleted events.
         if deletes && let Err(error) = owner.snapshots().remove(&found) {
             tracing::warn!(%error, stream = found, "a snapshot was not removed");
         }

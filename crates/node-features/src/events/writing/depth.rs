@@ -1,4 +1,8 @@
-//! Checks that every reader can read the JSON of an event.
+//! Checks that common JSON parsers can read the data of an event, before it is appended.
+//!
+//! The data is stored and returned as it was written. So one event that is nested too deeply, or
+//! has an impossible number, would break every reader of its page for good. The check parses the
+//! JSON without building any values.
 
 use std::fmt;
 

@@ -1,5 +1,7 @@
-//! The checks of an append that need no store, for a caller that must find a wrong event before it
-//! appends the first of many.
+//! Validates events as a node would, but without a store.
+//!
+//! The command line's import of streams uses this to find an invalid event before it appends the
+//! first of many. It runs the node's own checks, with the schemas that the node has returned.
 
 use handfast_events::limits::{self, Invalid};
 use handfast_schema::{Declared, Versions};

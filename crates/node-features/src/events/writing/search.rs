@@ -1,7 +1,8 @@
-//! Searches for the queries of an append's checks.
+//! Evaluates the conditions of the form "no event after this position matches this query" before an
+//! append is written. `Events::carry_out` calls this for every command.
 //!
 //! Most searches are quick. The others run one at a time, so that they leave processors for all
-//! other work, and end when their caller leaves or the node stops.
+//! other work, and they end when their caller leaves or the node stops.
 
 use std::{
     sync::{
@@ -26,9 +27,9 @@ const TURN_WAIT: Duration = Duration::from_secs(10);
 
 /// Cancels a search when it is dropped.
 #[derive(Default)]
-struct Cancel(Arc<AtomicBool>);
+struct CancelOnDrop(Arc<AtomicBool>);
 
-impl Drop for Cancel {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         self.0.store(true, Relaxed);
     }
@@ -41,7 +42,8 @@ impl From<Closed> for Refusal {
 }
 
 impl Events {
-    /// Searches. With `in_place`, a quick search may block this thread.
+    /// Searches the store for the queries in a command's checks. With `in_place`, a quick search
+    /// may block this thread.
     pub(crate) async fn search(
         &self,
         store: &dyn NodeStore,
@@ -79,7 +81,7 @@ impl Events {
     async fn search_slowly(&self, command: Command) -> Result<(Command, Searched), Refusal> {
         let turn = timeout(TURN_WAIT, self.slow_searches().acquire_owned()).await;
         let turn = turn.map_err(|_| Refusal::Busy("too many appends have slow queries"))?;
-        let cancel = Cancel::default();
+        let cancel = CancelOnDrop::default();
         let budget = Budget::FULL.until(Arc::clone(&cancel.0));
         self.with_store(move |store| {
             let _turn = turn;

@@ -1,6 +1,7 @@
-//! The chains of causes of recent messages.
+//! Remembers which recent message caused which, and follows these links to detect loops for
+//! `loops.rs`. The table is in memory, and has a fixed limit.
 //!
-//! A message is only noted when it is seen, and its chain is walked when somebody asks. So it does
+//! A message is only recorded when it is seen; its chain is followed later, by `cycle`. So it does
 //! not matter in which order messages are seen, or how often.
 
 use std::{
@@ -29,20 +30,21 @@ pub struct Seen<'a> {
 }
 
 impl Seen<'_> {
-    /// Whether it can be more than the beginning of a chain.
+    /// Whether the message names a cause, or has an id that a run may have given it.
     pub fn may_have_cause(&self) -> bool {
         self.causationid.is_some() || self.id.contains('/')
     }
 }
 
-/// Ids are kept as hashes, so that a long one takes no more room.
+/// One message in a chain of causes. Ids are kept as hashes, so that a long id takes no more room.
 #[derive(Clone)]
 struct Link {
     id: u64,
-    /// The message that it names as its cause, and the run that has made that, or itself.
+    /// The message that this one names as its cause, and the run that produced that cause. For a
+    /// message without a cause, the run that produced the message itself.
     causes: [Option<u64>; 2],
-    /// Its source and type.
-    sort: u64,
+    /// A hash of the message's source and type.
+    source_and_type: u64,
     correlation: Option<u64>,
     kind: Arc<str>,
 }
@@ -59,7 +61,7 @@ impl Chains {
     /// Remembers a message.
     pub fn note(&mut self, seen: &Seen<'_>) {
         let link = self.link(seen);
-        // A relay gives an event a source. It is still the same one.
+        // A relay gives an event a source. It is still the same message.
         let is_same = |known: &Link| (known.causes, &known.kind) == (link.causes, &link.kind);
         if !self.find(link.id).is_some_and(|known| is_same(&known)) {
             self.put(link);
@@ -69,28 +71,33 @@ impl Chains {
     /// Remembers that a message has started a run. `name` is its gid or the id of a branch: the ids
     /// of all that the run sends or appends begin with one of these and a slash.
     pub fn note_run(&mut self, name: &str, saga: &str, cause: &str) {
-        let (id, causes) = (self.run(name), [Some(self.hasher.hash_one(cause)), None]);
-        let (sort, kind) = (self.hasher.hash_one(saga), format!("saga {saga}").into());
-        self.put(Link { id, causes, sort, correlation: None, kind });
+        let id = self.run(name);
+        let causes = [Some(self.hasher.hash_one(cause)), None];
+        let source_and_type = self.hasher.hash_one(saga);
+        let kind = format!("saga {saga}").into();
+        self.put(Link { id, causes, source_and_type, correlation: None, kind });
     }
 
     /// If the message's source and type occur more than `repeats_max` times along its chain: the
     /// types of the last round, which begins and ends with the message's.
     pub fn cycle(&mut self, seen: &Seen<'_>, repeats_max: u32) -> Option<Vec<Arc<str>>> {
         let first = self.link(seen);
-        let (mut at, mut correlation, mut repeats) = (first.clone(), first.correlation, 1);
-        let (mut round, mut walked) = (vec![Arc::clone(&first.kind)], HashSet::from([first.id]));
+        let mut at = first.clone();
+        let mut correlation = first.correlation;
+        let mut repeats = 1;
+        let mut round = vec![Arc::clone(&first.kind)];
+        let mut walked = HashSet::from([first.id]);
         while repeats <= repeats_max {
             at = at.causes.into_iter().flatten().find_map(|id| self.find(id))?;
-            // Sources may use the same ids. Then a message of another matter is found as the cause,
-            // or one that was walked already.
+            // Sources may use the same ids. Then an unrelated message is found as the cause, or one
+            // that was walked already.
             let is_other = correlation.zip(at.correlation).is_some_and(|(one, two)| one != two);
             if is_other || !walked.insert(at.id) || walked.len() > CHAIN_MAX + 1 {
                 return None;
             }
             correlation = correlation.or(at.correlation);
             round.extend((repeats == 1).then(|| Arc::clone(&at.kind)));
-            repeats += u32::from(at.sort == first.sort);
+            repeats += u32::from(at.source_and_type == first.source_and_type);
         }
         round.reverse();
         Some(round)
@@ -105,7 +112,7 @@ impl Chains {
         Link {
             id: hash(seen.id),
             causes: [seen.causationid.map(hash), run.map(|run| self.run(run))],
-            sort: self.hasher.hash_one((seen.source, seen.kind)),
+            source_and_type: self.hasher.hash_one((seen.source, seen.kind)),
             correlation: seen.correlationid.map(hash),
             kind: seen.kind[..seen.kind.floor_char_boundary(SHOWN_BYTES_MAX)].into(),
         }
@@ -183,7 +190,8 @@ mod tests {
 
     #[test]
     fn a_slow_loop_is_remembered_and_other_messages_are_not() {
-        let (mut chains, mut found) = (Chains::default(), None);
+        let mut chains = Chains::default();
+        let mut found = None;
         for (id, cause) in [("1", "0"), ("2", "1"), ("3", "2")] {
             chains.note(&seen(id, "A", cause));
             found = cycle(&mut chains, &seen(id, "A", cause));

@@ -1,7 +1,9 @@
-//! Reads the causes of stored events.
+//! Reads the ids and causes of stored events into the table with which `loops.rs` detects message
+//! loops.
 //!
-//! A chain also runs through events that no group with `stop_loops` gets. They are read only when
-//! an event with a cause is about to be handed out.
+//! A chain of causes also runs through events that no group with `stop_loops` receives, so the
+//! delivered events are not enough. The store is read only when an event with a cause is about to
+//! be handed out.
 
 use std::{
     ops::ControlFlow,
@@ -31,7 +33,7 @@ struct Metadata {
     causationid: Value,
 }
 
-/// What chains need of a stored event.
+/// The fields of a stored event that place it in a chain of causes.
 pub(super) struct Origin {
     pub position: Position,
     id: String,
@@ -77,12 +79,13 @@ impl Origin {
     }
 }
 
-/// How far the events of the store are noted.
+/// The position up to which the store's events are in the table of chains.
 #[derive(Default)]
 pub(super) struct Cursor {
     read_to: AtomicU64,
-    /// Held while reading, so that those who need nothing new do not wait.
-    turn: Mutex<()>,
+    /// Held while the store is read. It does not guard `read_to`, so callers that need no new
+    /// events do not wait.
+    reading: Mutex<()>,
 }
 
 impl Cursor {
@@ -95,7 +98,7 @@ impl Cursor {
         if self.is_at(to) {
             return;
         }
-        let _turn = self.turn.lock();
+        let _reading = self.reading.lock();
         let mut after = self.read_to.load(Relaxed).max(to.saturating_sub(REMEMBERED as u64));
         while after < to {
             let read = store.read(after, &Filter::default(), PAGE, &mut |event| {

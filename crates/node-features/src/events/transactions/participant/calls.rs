@@ -1,4 +1,10 @@
-//! The calls by which shares use the event store, as the owner answers them.
+//! The internal calls by which the other nodes of a cluster use the event store, and their
+//! handlers.
+//!
+//! In a spread cluster, every server runs a part of the transactions, called its share, but only
+//! the owner node has the event store. `remote.rs` sends these calls, and the owner carries them
+//! out with the methods `at`. During a hand-over they are refused, so that the caller tries the
+//! next owner.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +25,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::events::Events;
 
-/// Something that a share's transaction does in the event store.
+/// A write to the event store for a transaction that runs on another node.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(hidden)]
@@ -58,12 +64,12 @@ impl Call for ChangeEvents {
     type Response = Changed;
 }
 
-/// A question to the event store. Each says the type of its answer.
+/// A read-only call to the event store. The comment of each variant gives its response.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(hidden)]
 pub enum AskEvents {
-    /// `Option<String>`.
+    /// The positions and versions that a committed branch has appended: `Option<String>`.
     Output(BranchId),
     /// The cluster's branches with their ages, and the number of others.
     InDoubt,
@@ -121,24 +127,28 @@ impl AskEvents {
         ownership.check().await?;
         let is_proof = matches!(self, Self::InDoubt | Self::Marks(_));
         let answer = match self {
-            Self::Output(branch) => written(store.output(branch).await),
-            Self::InDoubt => written(store.in_doubt().await.map(|all| (all.own, all.foreign))),
+            Self::Output(branch) => encode_response(store.output(branch).await),
+            Self::InDoubt => {
+                encode_response(store.in_doubt().await.map(|all| (all.own, all.foreign)))
+            }
             Self::Marks(branches) => {
                 let asked = branches.into_iter().map(|branch| (branch, Proof::default()));
                 let has = |mark| (mark != Mark::Unknown).then_some(mark == Mark::Present);
                 let marks = store.marks(asked.collect()).await;
-                written(marks.map(|marks| Vec::from_iter(marks.into_iter().map(has))))
+                encode_response(marks.map(|marks| Vec::from_iter(marks.into_iter().map(has))))
             }
-            Self::Waits => written(store.waits().await.map(|waits| {
+            Self::Waits => encode_response(store.waits().await.map(|waits| {
                 let pairs = waits.into_iter().filter_map(|wait| match (wait.waiter, wait.holder) {
                     (Party::Branch(waiter), Party::Branch(holder)) => Some((waiter, holder)),
                     _ => None,
                 });
                 Vec::from_iter(pairs)
             })),
-            Self::Objection(call) => {
-                written(Ok(events.check_delivery(&call, true).await.err().map(wire::Problem::from)))
-            }
+            Self::Objection(call) => encode_response(Ok(events
+                .check_delivery(&call, true)
+                .await
+                .err()
+                .map(wire::Problem::from))),
         };
         if is_proof {
             // The memory of an owner that was deposed lacks what its successor has committed.
@@ -149,7 +159,7 @@ impl AskEvents {
     }
 }
 
-fn written(answer: Result<impl Serialize, Unreachable>) -> Result<Box<RawValue>, String> {
+fn encode_response(answer: Result<impl Serialize, Unreachable>) -> Result<Box<RawValue>, String> {
     to_raw_value(&answer.map_err(|Unreachable(why)| why)?).map_err(|error| error.to_string())
 }
 

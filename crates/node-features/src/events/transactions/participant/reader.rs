@@ -1,4 +1,7 @@
-//! A snapshot of the event store: all events up to a position.
+//! Lets a snapshot transaction read the event store at one consistent point.
+//!
+//! Events are only added at the end, so the snapshot is just the last position at the time of
+//! opening, and takes no locks. The coordinator gets this reader from the store's participant.
 
 use std::time::Duration;
 
@@ -16,12 +19,12 @@ use crate::events::{
     transactions::rows::{Selection, refused},
 };
 
-pub(super) struct UpTo {
+pub(super) struct SnapshotReader {
     pub(super) events: Events,
     pub(super) last: Position,
 }
 
-impl Reader for UpTo {
+impl Reader for SnapshotReader {
     fn open<'a>(&'a mut self, _: &'a [Work], _: Duration) -> Pending<'a, Result<(), Refusal>> {
         // The store shows an append before it acknowledges it.
         let store = self.events.open_store().map_err(|closed| refused(closed.into()));

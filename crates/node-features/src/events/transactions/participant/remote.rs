@@ -1,7 +1,10 @@
-//! The event store as a participant of a share's transactions: each call goes to the owner.
+//! Stands in for the event store on a node that does not have it, by forwarding each call of the
+//! trait `Participant` to the cluster's owner node. In a spread cluster, every server runs a part
+//! of the transactions (its share), but only the owner has the store.
 //!
-//! The store keeps the end of every branch, also of one that it never had. So a prepare that
-//! arrives after its abort is refused, and a commit may go to another owner than its prepare.
+//! The store remembers the outcome of every branch, even of one that it never prepared. So a
+//! prepare that arrives after its abort is refused, and a commit may go to another owner than its
+//! prepare did.
 
 use std::time::Duration;
 
@@ -79,7 +82,9 @@ impl Participant for RemoteStore {
     }
 
     fn prepare(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {
-        let (epoch, gid, branch) = (self.epoch, (*branch.gid).into(), branch.id);
+        let epoch = self.epoch;
+        let gid = (*branch.gid).into();
+        let branch = branch.id;
         let prepare = ChangeEvents::Prepare { epoch, branch, gid, work, within };
         Box::pin(async { self.change(prepare).await.vote() })
     }
@@ -147,7 +152,7 @@ impl Participant for RemoteStore {
     }
 }
 
-/// What is known of a change without the store's answer.
+/// Classifies a failed call: either its outcome is unknown, or it had no effect.
 fn unanswered(problem: Problem) -> Changed {
     match problem.wire().code == codes::UNKNOWN.name {
         true => Changed::Unknown(problem.line()),

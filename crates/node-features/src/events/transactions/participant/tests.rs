@@ -1,4 +1,7 @@
-//! What every participant promises, and what the event store adds to it.
+//! Tests the event store as a participant of transactions, on a store in a temporary directory.
+//!
+//! They check the contract of the trait `Participant`, on which the coordinator's recovery relies,
+//! and the store's own conditions on appends.
 
 mod locks;
 

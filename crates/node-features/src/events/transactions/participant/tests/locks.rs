@@ -1,4 +1,8 @@
-//! Prepared branches are strict two-phase locks.
+//! Tests that a prepared branch at the event store keeps its locks until it ends (strict two-phase
+//! locking).
+//!
+//! Serializable transactions rely on that: no other branch may append what a prepared branch has
+//! read or checked.
 
 use serde_json::Value;
 
