@@ -1,4 +1,6 @@
-//! What all features build on. Nothing here knows a feature.
+//! The infrastructure on which all features of a node build: tasks, partitions, the cluster, the
+//! limits of tokens, and retries. Transactions, locks, idempotency keys, events and flows all need
+//! it, so it lies below them and imports none of them.
 
 pub mod backoff;
 pub mod cluster;

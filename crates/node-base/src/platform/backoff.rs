@@ -1,11 +1,20 @@
-//! Exponential backoff: the pause before a retry doubles, from 20 ms to 2 s.
+//! Exponential backoff: the pause before a retry doubles, from 20 ms to 2 s. The node's own retry
+//! loops use it, such as those of subscriptions and flows, so that a short fault costs little time
+//! and a long one little load.
 
 use std::time::Duration;
 
 const FIRST: Duration = Duration::from_millis(20);
 const LONGEST: Duration = Duration::from_secs(2);
 
+/// The state of one retry loop: the length of its next pause.
 pub struct Backoff(Duration);
+
+impl Default for Backoff {
+    fn default() -> Self {
+        Self::new()
+    }
+}
 
 impl Backoff {
     pub fn new() -> Self {

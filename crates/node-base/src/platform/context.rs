@@ -1,4 +1,6 @@
-//! The storage, tasks and ownership that every feature is opened with, and a request's permit.
+//! What a feature gets from its surroundings. A [`Context`] has the storage, tasks and ownership
+//! with which each feature is opened. A [`Permit`] comes with each request, and lets a feature use
+//! the server's limits on requests and memory without knowing HTTP.
 
 mod standalone;
 
@@ -24,23 +26,24 @@ pub struct Context {
     pub ownership: Ownership,
 }
 
-/// A gid that a node has made for a request without one, to find the node that runs it.
+/// A gid that a node has generated for a request without one. It is needed before the request is
+/// handled, to find the node that runs the transaction.
 #[derive(Clone, Debug)]
 pub struct MadeGid {
-    /// The gid.
+    /// The generated transaction id.
     pub gid: String,
     /// Whether no earlier attempt of the request has begun its transaction.
     pub is_new: bool,
 }
 
-/// A request's share of the capacity of the server that took it.
+/// A request's part of the capacity of the server that took it.
 pub trait Permit: Send + Sync {
     /// The gid for a request that begins a transaction and names none, if it is made already.
     fn made_gid(&self) -> Option<MadeGid> {
         None
     }
 
-    /// Gives the request's place to others, because it will wait for other callers.
+    /// Frees the request's slot for other requests, because it will wait for other callers.
     ///
     /// # Errors
     /// Too many requests wait already.

@@ -1,11 +1,14 @@
-//! Reads JSON without losing a digit.
+//! Parses JSON without losing a digit. `serde_json` rounds a number that fits neither a 64-bit
+//! integer nor a float, which would silently change an amount or an id. Subscriptions, flows and
+//! `saga test` parse users' JSON here.
 
 use handfast_saga::template::strings_in;
 use serde_json::{Number, Value};
 
 /// Reads JSON. A number that a [`Value`] would round becomes a string with all its digits.
 pub fn exact(json: &str) -> Result<Value, serde_json::Error> {
-    let (mut quoted, mut rest) = (String::with_capacity(json.len()), 0);
+    let mut quoted = String::with_capacity(json.len());
+    let mut rest = 0;
     let end = json.len()..json.len();
     for string in strings_in(json).chain([end]) {
         let ends_word = |c: char| !c.is_ascii_alphanumeric() && !"+-.".contains(c);
@@ -23,11 +26,11 @@ pub fn exact(json: &str) -> Result<Value, serde_json::Error> {
 fn is_rounded(word: &str) -> bool {
     let is_number = word.starts_with(|c: char| c == '-' || c.is_ascii_digit());
     let read = || word.parse::<Number>().ok().map(|number| number.to_string());
-    is_number && read().is_none_or(|read| digits(&read) != digits(word))
+    is_number && read().is_none_or(|read| significant_digits(&read) != significant_digits(word))
 }
 
-/// The significant digits.
-fn digits(number: &str) -> String {
+/// The digits of a number without its sign, point and exponent, and without zeros at either end.
+fn significant_digits(number: &str) -> String {
     let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
     mantissa.replace(['-', '.'], "").trim_matches('0').into()
 }

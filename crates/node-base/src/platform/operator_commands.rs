@@ -1,4 +1,6 @@
-//! Checks that the operator commands of all features share.
+//! Checks the reason that an operator gives with a command. The reason is stored for the audit
+//! trail, so its length is limited, and some commands require one. The commands for transactions,
+//! locks, keys and consumer groups all use these checks.
 
 use handfast_core::limits::REASON_BYTES_MAX;
 

@@ -1,5 +1,8 @@
-//! Runs one partition: loads it, starts its thread, and prunes its log. The coordinator, a shard
-//! and the [`Machines`] of the other features all start here.
+//! Runs a *partition*, which is a set of state machines with their log and their own thread. This
+//! module loads the unfinished machines from the log, starts the thread, and reports a failure of
+//! the log to the node. Loading and starting are separate steps, so that a feature can first build
+//! the code that carries out the machines' effects. The coordinator, a shard and the [`Machines`]
+//! of the other features all start here.
 
 mod clock;
 mod machines;
@@ -33,7 +36,7 @@ pub struct Recovered<M: Machine> {
     pub partition: Partition<M>,
     /// An error for each machine that was not loaded, because its records are damaged.
     pub damaged: Vec<LogError>,
-    /// What the thread does first.
+    /// The records and effects from restarting the machines, which the thread commits first.
     staged: Staged<M>,
     driver: Driver<M>,
     starter: Starter<M, Box<dyn NodeLog>>,
@@ -50,7 +53,8 @@ impl<M: Machine> Recovered<M> {
         Self::open_only(log, &open, Clock::default(), tasks)
     }
 
-    /// Loads these of the machines with work left. The others sleep.
+    /// Loads only the unfinished machines that `open` names. The others stay in the log until they
+    /// get an input.
     #[doc(hidden)]
     pub fn open_only(
         log: Box<dyn NodeLog>,
@@ -63,7 +67,8 @@ impl<M: Machine> Recovered<M> {
         Ok(Self { partition, damaged, staged, driver, starter, tasks: tasks.clone() })
     }
 
-    /// If transactions and keys are spread, their partitions begin without blocks.
+    /// In a spread cluster, makes the partition serve no block (hash slot) until it adopts some.
+    /// Does nothing elsewhere.
     #[doc(hidden)]
     pub fn begin_without_blocks(&mut self, of: &Ownership) -> Result<(), LogError> {
         let Some(members) = of.members() else { return Ok(()) };
@@ -86,7 +91,8 @@ impl<M: Machine> Recovered<M> {
         on_effects: impl FnMut(&mut Partition<M>, Effects<M>) + Send + 'static,
         on_refused: impl FnMut(Vec<Refused<M>>) + Send + 'static,
     ) {
-        let (callers, tasks) = (callers.clone(), self.tasks);
+        let callers = callers.clone();
+        let tasks = self.tasks;
         let on_broken = move |error| {
             callers.leave_all();
             tasks.fail(error);
@@ -102,7 +108,8 @@ pub fn clock_of(ownership: &Ownership) -> Clock {
     spread.map_or_else(Clock::default, |spread| Clock::reading(move || spread.now_ms()))
 }
 
-/// The clock for the leases of a log. Those of a share follow the store's, since its blocks move.
+/// The clock for the leases of a log. A share follows the store's clock, since its blocks move
+/// between nodes.
 fn lease_clock<R: serde::de::DeserializeOwned>(
     log: &mut dyn NodeLog,
     ownership: &Ownership,

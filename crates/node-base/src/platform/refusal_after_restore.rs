@@ -1,8 +1,7 @@
-//! The refusal of work after a restore or another data loss, until an operator resumes it.
-//!
-//! In the lost time a lock may have been granted, or a request may have run. The node cannot tell
-//! which, so it does nothing that could then be done twice. The hold also ends when all that was
-//! lost would have expired anyway.
+//! Puts a log *on hold* (in quarantine) after a restore or another data loss. In the lost time a
+//! lock may have been granted, or a request may have run, and the node cannot tell which. So the
+//! features check their `Hold`, and refuse work that could then be done twice. The hold ends when
+//! an operator resumes the node, or when everything that was lost would have expired anyway.
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +15,7 @@ use handfast_storage::{Collection, LogName, Part, Storage};
 
 use crate::problem::{Problem, codes};
 
-/// The hold of one log.
+/// Whether requests to one log are refused because it has lost records.
 pub struct Hold {
     name: &'static str,
     /// The position after the log's last loss, which is the time of that loss in microseconds. A
@@ -30,7 +29,7 @@ pub struct Hold {
 type Resumed = BTreeMap<String, Position>;
 
 impl Hold {
-    /// The hold of a log. What it has lost expires after `lasts`.
+    /// Reads the hold of a log. The lost records would have expired after `lasts`.
     pub fn of(
         storage: &dyn Storage,
         name: LogName,
@@ -60,7 +59,8 @@ impl Hold {
         self.name
     }
 
-    /// When the loss was accepted, if what was lost has not expired yet.
+    /// When the loss was accepted; `None` if there is none, or the lost records would have expired
+    /// by now.
     pub fn lost_at_ms(&self) -> Option<u64> {
         let at_ms = self.loss / 1_000;
         let age = Duration::from_millis(now_ms().saturating_sub(at_ms));
@@ -92,7 +92,7 @@ pub fn refusal(doubt: &str) -> Problem {
     Problem::new(&codes::ON_HOLD, format!("the node has lost some of its data, so {doubt}"))
 }
 
-/// A damaged document says that nothing has resumed.
+/// Reads which losses an operator has resumed after. A damaged document counts as none.
 fn resumed(storage: &dyn Storage) -> Result<Resumed, LogError> {
     let document = storage.documents(Collection::State).get(Collection::RESUMED)?;
     Ok(document.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())

@@ -1,4 +1,8 @@
-//! The gids of the runs that follow one that was undone: `GID:try2`, `GID:try3`, and so on.
+//! Names the transactions that repeat aborted work: `GID:try2`, `GID:try3`, and so on. The outcome
+//! of a gid (transaction id) never changes, so each further *try* needs a gid of its own, which
+//! every node must derive alike. If the first gid leaves no room for the suffix, its end is
+//! replaced by a hash. Restarts, subscriptions, flows and recovery use this module to find all
+//! tries of one piece of work.
 
 use handfast_core::limits::NAME_BYTES_MAX;
 use handfast_participants::TryGids;
@@ -6,13 +10,13 @@ use sha2::{Digest, Sha256};
 
 /// Most runs that the node begins for one message. All their gids are looked for at once.
 pub const TRIES_MAX: usize = 32;
-/// Most tries of a caller's block.
+/// Most tries of a caller's block (its code inside one transaction).
 pub const BLOCK_TRIES_MAX: usize = 9_999;
-/// A try with each number of digits.
+/// One try number of each length, from one digit to four.
 const OF_EACH_LENGTH: [usize; 4] = [2, 10, 100, BLOCK_TRIES_MAX];
-const MARK: &str = ":try";
+const TRY_SUFFIX: &str = ":try";
 /// How much of a long gid stays before its hash, so that it stays within its scope's prefix.
-const KEPT_BYTES: usize = 33;
+const KEPT_PREFIX_BYTES: usize = 33;
 const HASH_DIGITS: usize = 24;
 
 /// The gid of a run, counted from 1. A gid that leaves no room for the number ends in its hash.
@@ -30,7 +34,7 @@ pub fn without_try(gid: &str) -> &str {
 pub fn split(gid: &str) -> (&str, usize) {
     let digits = gid.bytes().rev().take_while(u8::is_ascii_digit).count();
     let (before, digits) = gid.split_at(gid.len() - digits);
-    let later = before.strip_suffix(MARK).and_then(|base| {
+    let later = before.strip_suffix(TRY_SUFFIX).and_then(|base| {
         let number = digits.parse().ok().filter(|_| !digits.starts_with('0'))?;
         (2..=BLOCK_TRIES_MAX + 1).contains(&number).then_some((base, number))
     });
@@ -38,32 +42,33 @@ pub fn split(gid: &str) -> (&str, usize) {
 }
 
 /// How many bytes of a gid can stand before the number of this try.
-fn room(number: usize) -> usize {
-    NAME_BYTES_MAX - MARK.len() - number.to_string().len()
+fn room_before_suffix(number: usize) -> usize {
+    NAME_BYTES_MAX - TRY_SUFFIX.len() - number.to_string().len()
 }
 
 /// The length of a shortened key in the gid of this try.
 fn short_bytes(number: usize) -> usize {
-    room(number).min(KEPT_BYTES + 1 + HASH_DIGITS)
+    room_before_suffix(number).min(KEPT_PREFIX_BYTES + 1 + HASH_DIGITS)
 }
 
-/// The work that all tries of one gid stand for.
+/// Identifies the piece of work that all tries of one gid share, and derives their gids.
 pub struct BusinessKey {
     /// The gid of the first try; a shortened key if only that is known.
     first: String,
-    /// What replaces `first` where that is too long.
+    /// The prefix and hash that replace `first` where it is too long.
     short: Option<String>,
 }
 
 impl BusinessKey {
     pub fn new(first: &str) -> Self {
-        // What is no valid gid in itself must not become one.
-        let is_long = (room(BLOCK_TRIES_MAX + 1) + 1..=NAME_BYTES_MAX).contains(&first.len());
+        // A name that is too long to be a gid must not become valid by being shortened.
+        let is_long =
+            (room_before_suffix(BLOCK_TRIES_MAX + 1) + 1..=NAME_BYTES_MAX).contains(&first.len());
         let short = is_long.then(|| {
             let hash = Sha256::digest(first);
             let hash: String =
                 hash[..HASH_DIGITS / 2].iter().map(|it| format!("{it:02x}")).collect();
-            format!("{}-{hash}", &first[..first.floor_char_boundary(KEPT_BYTES)])
+            format!("{}-{hash}", &first[..first.floor_char_boundary(KEPT_PREFIX_BYTES)])
         });
         Self { first: first.into(), short }
     }
@@ -71,7 +76,7 @@ impl BusinessKey {
     /// The key of a try, as far as the try's gid shows it.
     pub fn of_try(gid: &str) -> Self {
         let (base, number) = split(gid);
-        let hash = base.get(KEPT_BYTES..).and_then(|rest| rest.strip_prefix('-'));
+        let hash = base.get(KEPT_PREFIX_BYTES..).and_then(|rest| rest.strip_prefix('-'));
         let is_hash = hash.is_some_and(|hash| hash.bytes().all(|byte| byte.is_ascii_hexdigit()));
         match number > 1 && is_hash && base.len() == short_bytes(number) {
             true => Self { first: base.into(), short: Some(base.into()) },
@@ -88,21 +93,21 @@ impl BusinessKey {
 
     /// How the first try's gid starts, if only its hash is known.
     pub fn start_of_hidden_first(&self) -> Option<&str> {
-        self.first.get(..KEPT_BYTES).filter(|_| self.short.as_ref() == Some(&self.first))
+        self.first.get(..KEPT_PREFIX_BYTES).filter(|_| self.short.as_ref() == Some(&self.first))
     }
 
     pub fn gid(&self, number: usize) -> String {
         let base = match &self.short {
             _ if number == 1 => return self.first.clone(),
-            Some(short) if self.first.len() > room(number) => {
-                &short[..short.len().min(room(number))]
+            Some(short) if self.first.len() > room_before_suffix(number) => {
+                &short[..short.len().min(room_before_suffix(number))]
             }
             _ => &self.first,
         };
-        format!("{base}{MARK}{number}")
+        format!("{base}{TRY_SUFFIX}{number}")
     }
 
-    /// Which try of this key has a gid.
+    /// The number of the try with this gid; `None` if the gid belongs to other work.
     pub fn number_of(&self, gid: &str) -> Option<usize> {
         let (base, number) = split(gid);
         // A try with fewer digits has more of the hash.
@@ -114,13 +119,17 @@ impl BusinessKey {
 
     /// The gid of every later try starts with one of these. Other gids may do so too.
     pub fn prefixes(&self) -> Vec<String> {
-        let is_whole = self.first.len() <= room(2) && self.start_of_hidden_first().is_none();
-        let whole = is_whole.then(|| format!("{}{MARK}", self.first));
-        let short = self.short.iter().map(|it| it[..it.len().min(room(BLOCK_TRIES_MAX))].into());
+        let is_whole =
+            self.first.len() <= room_before_suffix(2) && self.start_of_hidden_first().is_none();
+        let whole = is_whole.then(|| format!("{}{TRY_SUFFIX}", self.first));
+        let short = self
+            .short
+            .iter()
+            .map(|it| it[..it.len().min(room_before_suffix(BLOCK_TRIES_MAX))].into());
         whole.into_iter().chain(short).collect()
     }
 
-    /// The gids of all tries, for a search among marks.
+    /// The gids of all tries, for a search among the marks (commit records) in a database.
     pub fn gids(&self) -> TryGids {
         let prefix = |number| self.gid(number).trim_end_matches(char::is_numeric).to_owned();
         let mut prefixes = OF_EACH_LENGTH.map(prefix).to_vec();

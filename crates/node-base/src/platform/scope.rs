@@ -1,6 +1,7 @@
-//! The refusals of what is outside a token's [`Scope`].
-//!
-//! They depend on the request and the scope alone, so they do not tell what exists.
+//! Keeps a token within its [`Scope`]: the resources, sagas and name prefixes to which it is
+//! limited. Several teams can then share a node without reaching each other's data. The handlers of
+//! requests call these checks before they do anything. A refusal depends on the request and the
+//! scope alone, so it does not reveal what exists.
 
 mod events;
 mod hide;

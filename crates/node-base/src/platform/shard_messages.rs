@@ -1,4 +1,7 @@
-//! Messages between a node and its shards, and between shards.
+//! Carries the messages of the commit protocols (three-phase commit and Paxos) between a node and
+//! its shards, and between shards. A shard is Handfast's own key-value store. The protocols
+//! tolerate lost messages, so both directions drop a message rather than wait. The coordinator and
+//! the shard server use this module alike.
 
 mod inbox;
 mod outbox;

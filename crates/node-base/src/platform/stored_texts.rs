@@ -1,8 +1,8 @@
-//! The only module that reads the node's own texts.
-//!
-//! The log and other nodes hold some facts only as text. Each such text is written and read through
-//! one type here, so a writer cannot change it without its reader. Stored texts outlive a release:
-//! a new wording is a new variant, and the old one stays.
+//! Writes and parses the few messages whose wording the node relies on; no other module may parse
+//! the node's own texts. The log and other nodes hold some facts only as text, such as the gid that
+//! a transaction waits for. Each such text is written and read through one type here, so a writer
+//! cannot change it without its reader. Stored texts outlive a release: a new wording is a new
+//! variant, and the old one stays.
 
 use std::{fmt::Display, ops::Range};
 
@@ -57,11 +57,11 @@ impl GidPhrase {
     pub fn find(self, text: &str) -> Vec<Range<usize>> {
         let (before, after) = self.around();
         let gid_at = |(start, _)| {
-            let from_gid = strip(&text[start..], before).ok()?;
+            let from_gid = strip_pattern(&text[start..], before).ok()?;
             let rest = from_gid.trim_start_matches(is_name_char);
             // A text may be shortened within the phrase. Then its first words must identify it.
             let is_cut = |rest: &str| before.len() > 1 && matches!(rest, "" | "…");
-            let is_phrase = strip(rest, after).map_or_else(is_cut, |_| true);
+            let is_phrase = strip_pattern(rest, after).map_or_else(is_cut, |_| true);
             is_phrase.then(|| text.len() - from_gid.len()..text.len() - rest.len())
         };
         let found: Vec<_> = match before.split("{}").next().unwrap_or_default() {
@@ -77,7 +77,7 @@ fn is_name_char(c: char) -> bool {
 }
 
 /// The text after `pattern`. The error is the text from the first difference on.
-fn strip<'a>(mut text: &'a str, pattern: &str) -> Result<&'a str, &'a str> {
+fn strip_pattern<'a>(mut text: &'a str, pattern: &str) -> Result<&'a str, &'a str> {
     for (at, part) in pattern.split("{}").enumerate() {
         if at > 0 {
             text = text.trim_start_matches(is_name_char);

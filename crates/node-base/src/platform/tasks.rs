@@ -1,4 +1,6 @@
-//! The tasks of a node, and the failure that ends it.
+//! Owns the background tasks of a node, and records the first failure, which ends the node. A node
+//! may be embedded in another program, so its tasks must end when it closes, and a panic must be
+//! reported without ending the process. Every feature spawns its tasks here, through its `Context`.
 
 use std::{
     panic::AssertUnwindSafe,

@@ -1,23 +1,27 @@
-//! The blocks of names that a share holds, and how far each has moved.
+//! Tracks which blocks this node serves in a spread cluster. A *block* is one of the 256 hash slots
+//! of transaction ids and idempotency keys, and a *share* is the part of a node that runs some of
+//! them. Blocks move between shares in phases, so that no share answers for a name whose state it
+//! has not loaded. The code that moves blocks sets the phases, and requests read them without a
+//! lock.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use handfast_core::share::{BLOCKS, Blocks, block};
 
-/// How far a block has come to this share, or has gone from it.
+/// The state of a block at this share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Nothing of it is in memory.
+    /// No state of the block is in memory.
     Away,
-    /// It was taken, and its open streams are being read.
+    /// The share has taken the block, and is reading its unfinished streams from the log.
     Loading,
-    /// All requests are taken.
+    /// The share takes all requests for the block.
     Served,
     /// Open work goes on, and new work is refused.
     Draining,
 }
 
-/// The phase of each block. At the owner, all are away.
+/// The phase of each block. The cluster's owner (leader) holds no block, so there all are `Away`.
 pub struct HeldBlocks([AtomicU8; BLOCKS]);
 
 impl Default for HeldBlocks {
@@ -43,7 +47,7 @@ impl HeldBlocks {
         matches!(self.phase(block), Phase::Served | Phase::Draining)
     }
 
-    /// All blocks that it [has](HeldBlocks::has).
+    /// All blocks for which [`HeldBlocks::has`] is true.
     pub fn blocks(&self) -> Blocks {
         Blocks::ALL.iter().filter(|block| self.has(*block)).collect()
     }

@@ -1,4 +1,8 @@
-//! Calls between the nodes of a cluster whose transactions and keys are spread.
+//! Typed remote calls between the nodes of a spread cluster. There, the *owner* (leader) has the
+//! locks and events, and each *share* (partition) has the transactions and keys of some *blocks*
+//! (hash slots), so a request often needs another node. Features define their calls, and this
+//! module encodes them as JSON. The server implements [`Transport`], so that a node needs no HTTP
+//! of its own.
 
 use std::sync::Arc;
 
@@ -12,31 +16,31 @@ use crate::{
     problem::{Problem, codes},
 };
 
-/// Whom a call is for.
+/// The receiver of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum To {
     /// The owner of locks, events and definitions.
     Owner,
     /// The share that holds this block, whichever that is or will be.
     Holder(u8),
-    /// The share with this epoch. The call fails at once if that has ended.
+    /// The share with this epoch. The call fails at once if that share has ended.
     Share(u32),
 }
 
 impl To {
-    /// The holder of a transaction, or of the stream of a key.
+    /// The share that holds a transaction, or the stream of a key.
     #[doc(hidden)]
     pub fn holder_of(name: &str) -> Self {
         Self::Holder(block(name))
     }
 }
 
-/// A call as it travels.
+/// An encoded call, as the transport sends it.
 #[derive(Clone, Debug)]
 pub struct Sent {
-    /// Whom it is for.
+    /// The receiver.
     pub to: To,
-    /// Which call it is.
+    /// The kind of call, by which the receiver chooses its handler.
     pub name: &'static str,
     /// Whether it may be sent again after its answer was lost.
     pub may_repeat: bool,
@@ -67,9 +71,9 @@ pub trait Call: Serialize + DeserializeOwned + Send {
 /// The other nodes, as the owner or a share sees them. Cheap to clone.
 #[derive(Clone)]
 pub struct Members {
-    /// Who holds what.
+    /// Tells which share holds which blocks.
     pub spread: Arc<dyn Spread>,
-    /// How they are reached.
+    /// Sends calls to the other nodes.
     pub transport: Arc<dyn Transport>,
     /// The blocks that this share answers for.
     #[doc(hidden)]
@@ -86,7 +90,8 @@ impl Members {
     /// Calls all shares of a map at once. The answers are in the order of its shares.
     #[doc(hidden)]
     pub async fn call_all<C: Call>(&self, map: &Map, call: C) -> Vec<Result<C::Response, Problem>> {
-        let (body, mut calls) = (encode(&call), Vec::new());
+        let body = encode(&call);
+        let mut calls = Vec::new();
         for share in &map.shares {
             calls.push(self.send::<C>(To::Share(share.epoch), body.clone()));
         }
@@ -102,7 +107,7 @@ impl Members {
     }
 }
 
-/// Reads a call, carries it out, and writes its answer.
+/// The receiver's side of a call: decodes it, carries it out, and encodes the response.
 #[doc(hidden)]
 pub async fn serve<C: Call, F: Future<Output = Result<C::Response, Problem>>>(
     body: &[u8],

@@ -1,4 +1,5 @@
-//! Whether this node is the only one of its cluster.
+//! Decides whether this node may act, which it may only while it is the only one at work for its
+//! cluster. Requests and calls to resources check [`Ownership`] first.
 //!
 //! A node that runs from a copy of a data directory (a cloned machine, an old host that comes back)
 //! does not know what the other node has decided since. Each would roll back the other's prepared
@@ -44,12 +45,12 @@ const FENCED_AFTER: Duration = CLAIM_LASTS.saturating_add(Duration::from_secs(5)
 /// Whether this node may act. Clones share their state. The default waits for the claims of the
 /// coordinator.
 #[derive(Clone, Default)]
-pub struct Ownership(Arc<watch::Sender<Standing>>, Option<Arc<Store>>);
+pub struct Ownership(Arc<watch::Sender<OwnershipState>>, Option<Arc<Store>>);
 
 #[derive(Default)]
-struct Standing {
+struct OwnershipState {
     /// Every resource was asked for a claim once.
-    is_asked: bool,
+    has_tried_all_claims: bool,
     /// The node is stopping, so nobody waits for the first claims any more.
     is_stopping: bool,
     /// The node has given up its claims.
@@ -59,14 +60,15 @@ struct Standing {
     /// Another node has taken over the storage.
     is_deposed: bool,
     /// How many resources keep claims.
-    keepers: usize,
+    claimable_resources: usize,
     /// Resources that another session has claimed.
-    contested: BTreeMap<String, Contest>,
+    contested: BTreeMap<String, RivalClaim>,
     /// Why this node touches nothing until it is restarted.
     fenced: Option<String>,
 }
 
-struct Contest {
+/// Another database session's claim on a resource.
+struct RivalClaim {
     holder: String,
     /// This node had the resource before.
     was_ours: bool,
@@ -75,7 +77,7 @@ struct Contest {
     server: Option<String>,
 }
 
-impl Contest {
+impl RivalClaim {
     fn describe(&self, resource: &str) -> String {
         format!(
             "resource `{resource}` is claimed by {}: this node waits up to {} s to see whether \
@@ -86,9 +88,10 @@ impl Contest {
     }
 }
 
-impl Standing {
+impl OwnershipState {
+    /// Whether the node is running, and its first claims have shown whether it may act.
     fn is_known(&self) -> bool {
-        !self.is_closed && !self.is_deposed && (self.is_asked || self.fenced.is_some())
+        !self.is_closed && !self.is_deposed && (self.has_tried_all_claims || self.fenced.is_some())
     }
 
     fn why_inactive(&self) -> Option<String> {
@@ -101,12 +104,13 @@ impl Standing {
         if self.is_closed {
             return Some("the node is closed".into());
         }
-        let are_all = self.contested.len() >= self.keepers;
+        let are_all_contested = self.contested.len() >= self.claimable_resources;
         let mut contested = self.contested.iter();
-        if let Some((name, contest)) = contested.find(|(_, one)| are_all || !one.was_ours) {
+        if let Some((name, contest)) = contested.find(|(_, one)| are_all_contested || !one.was_ours)
+        {
             return Some(contest.describe(name));
         }
-        (!self.is_asked).then(|| "the resources are being claimed".into())
+        (!self.has_tried_all_claims).then(|| "the resources are being claimed".into())
     }
 }
 
@@ -160,7 +164,7 @@ impl Ownership {
     pub async fn why_inactive(&self) -> Option<String> {
         self.why_inactive_now()?;
         // Boxed, because every request holds this future, and few come here.
-        Box::pin(self.wait_for(|standing| standing.is_known() || standing.is_stopping)).await;
+        Box::pin(self.wait_for(|state| state.is_known() || state.is_stopping)).await;
         self.why_inactive_now()
     }
 
@@ -173,55 +177,57 @@ impl Ownership {
     /// Returns when this node may act; never if another node is at work.
     #[doc(hidden)]
     pub async fn until_active(&self) {
-        self.wait_for(|standing| standing.why_inactive().is_none()).await;
+        self.wait_for(|state| state.why_inactive().is_none()).await;
     }
 
-    async fn wait_for(&self, is_reached: impl FnMut(&Standing) -> bool) {
+    async fn wait_for(&self, is_reached: impl FnMut(&OwnershipState) -> bool) {
         // It fails only without a sender, and `self` is one.
         let _ = self.0.subscribe().wait_for(is_reached).await;
     }
 
-    /// Notes that every resource was asked for a claim once; `keepers` more keep claims.
+    /// Notes that every resource was asked for a claim once. Adds `claimable_resources` to the
+    /// number of resources that keep claims.
     #[doc(hidden)]
-    pub fn all_asked(&self, keepers: usize) {
-        self.0.send_modify(|standing| {
-            standing.is_asked = true;
-            standing.keepers += keepers;
+    pub fn all_asked(&self, claimable_resources: usize) {
+        self.0.send_modify(|state| {
+            state.has_tried_all_claims = true;
+            state.claimable_resources += claimable_resources;
         });
     }
 
     /// Ends the waits for the first claims, because the node is stopping.
     #[doc(hidden)]
     pub fn end_waits(&self) {
-        self.0.send_modify(|standing| standing.is_stopping = true);
+        self.0.send_modify(|state| state.is_stopping = true);
     }
 
     /// Waits for something that other callers bring about. `None` if the node stops first.
     #[doc(hidden)]
     pub async fn unless_stopping<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
-        let mut standing = self.0.subscribe();
+        let mut state = self.0.subscribe();
         tokio::select! {
             biased;
             done = wait => Some(done),
-            _ = standing.wait_for(|standing| standing.is_stopping) => None,
+            _ = state.wait_for(|state| state.is_stopping) => None,
         }
     }
 
     /// Notes that the claims are given up. The node never acts again.
     #[doc(hidden)]
     pub fn close(&self) {
-        self.0.send_modify(|standing| (standing.is_stopping, standing.is_closed) = (true, true));
+        self.0.send_modify(|state| (state.is_stopping, state.is_closed) = (true, true));
     }
 
     /// Why this node must not touch this resource now; `None` if it may.
     #[doc(hidden)]
     pub fn why_kept_off(&self, resource: &str) -> Option<String> {
-        let standing = self.0.borrow();
-        let contest = || Some(standing.contested.get(resource)?.describe(resource));
-        standing.why_inactive().or_else(contest)
+        let state = self.0.borrow();
+        let contest = || Some(state.contested.get(resource)?.describe(resource));
+        state.why_inactive().or_else(contest)
     }
 
-    /// Whether the answer to a claim changes anything.
+    /// Whether [`Ownership::told`] must get this answer to a claim. A plain renewal changes
+    /// nothing.
     #[doc(hidden)]
     pub fn is_news(&self, resource: &str, claim: &Claim) -> bool {
         let is_contested = self.0.borrow().contested.contains_key(resource);
@@ -233,9 +239,9 @@ impl Ownership {
     #[doc(hidden)]
     pub fn told(&self, resource: &str, claim: Claim, server: Option<String>, was_ours: bool) {
         let mut fenced = None;
-        self.0.send_modify(|standing| match claim {
+        self.0.send_modify(|state| match claim {
             Claim::Ours => {
-                let Some(contest) = standing.contested.remove(resource) else { return };
+                let Some(contest) = state.contested.remove(resource) else { return };
                 // A restart of the server ends every claim, a living node's too.
                 if contest.server.is_some() && contest.server != server {
                     fenced = Some(format!(
@@ -246,9 +252,9 @@ impl Ownership {
                 }
             }
             Claim::Others(holder) => {
-                let contest = standing.contested.entry(resource.into()).or_insert_with(|| {
+                let contest = state.contested.entry(resource.into()).or_insert_with(|| {
                     tracing::warn!(resource, holder, "another session has claimed the resource");
-                    Contest { holder: holder.clone(), was_ours, since: Instant::now(), server }
+                    RivalClaim { holder: holder.clone(), was_ours, since: Instant::now(), server }
                 });
                 if contest.since.elapsed() >= FENCED_AFTER {
                     fenced = Some(format!("resource `{resource}` is claimed by {holder}"));
@@ -260,7 +266,8 @@ impl Ownership {
         }
     }
 
-    /// Fences this node because a resource shows work that it does not know; `known_by` says what.
+    /// Fences this node because a resource shows work that the node does not know. `known_by`
+    /// describes the evidence.
     #[doc(hidden)]
     pub fn fence(&self, known_by: &str) {
         if self.has_epochs() { self.lacks_history(known_by) } else { self.has_rival(known_by) }
@@ -274,7 +281,7 @@ impl Ownership {
              one node's data is a copy of the other's. Permanently stop the node that callers \
              do not use, then restart the other"
         );
-        self.stop(what, why);
+        self.set_fenced(what, why);
     }
 
     /// Fences this node because its log lacks a start of the node that has used this resource.
@@ -291,11 +298,11 @@ impl Ownership {
              from another installation with the same `cluster`, do as \"A lost log\" in \
              docs/how-to/recover.md says"
         );
-        self.stop("THE LOG OF THIS NODE IS LOST OR AN OLD COPY", why);
+        self.set_fenced("THE LOG OF THIS NODE IS LOST OR AN OLD COPY", why);
     }
 
-    /// Fences a node of a cluster. Its store orders all nodes that use it, so what the store lacks
-    /// was either lost, or done from a copy.
+    /// Fences a node of a cluster. The store orders all nodes that use it, so work that the store
+    /// lacks was either lost, or done from a copy.
     fn lacks_history(&self, known_by: &str) {
         let why = format!(
             "the store lacks work that this cluster has done ({known_by}), so this node touches \
@@ -303,14 +310,14 @@ impl Ownership {
              bring back the newest store, or correct `store.url`. If it is gone for good, do as \
              \"A lost log\" in docs/how-to/recover.md says"
         );
-        self.stop("THE STORE OF THIS NODE IS AN OLDER STATE OR A COPY", why);
+        self.set_fenced("THE STORE OF THIS NODE IS AN OLDER STATE OR A COPY", why);
     }
 
     /// Fences this node until it is restarted, since it does not know what others have decided.
-    fn stop(&self, what: &str, why: String) {
-        let is_first = self.0.send_if_modified(|standing| {
-            let is_first = standing.fenced.is_none();
-            standing.fenced.get_or_insert(why);
+    fn set_fenced(&self, what: &str, why: String) {
+        let is_first = self.0.send_if_modified(|state| {
+            let is_first = state.fenced.is_none();
+            state.fenced.get_or_insert(why);
             is_first
         });
         if is_first {
@@ -339,9 +346,9 @@ impl Ownership {
 mod tests {
     use super::*;
 
-    fn settled(keepers: usize) -> Ownership {
+    fn settled(claimable_resources: usize) -> Ownership {
         let ownership = Ownership::default();
-        ownership.all_asked(keepers);
+        ownership.all_asked(claimable_resources);
         ownership
     }
 
@@ -396,8 +403,8 @@ mod tests {
         assert!(ownership.why_kept_off("b").is_some());
         let ownership = settled(2);
         ownership.told("a", others(), None, true);
-        ownership.0.send_modify(|standing| {
-            let contest = standing.contested.get_mut("a").expect("it is contested");
+        ownership.0.send_modify(|state| {
+            let contest = state.contested.get_mut("a").expect("it is contested");
             contest.since = Instant::now().checked_sub(FENCED_AFTER).expect("the system is up");
         });
         assert_eq!(ownership.why_inactive_now(), None);

@@ -1,4 +1,8 @@
-//! Sends one call to all shares of a spread cluster, and reports the blocks without a response.
+//! Sends one query to all nodes of a spread cluster, and collects their responses. Lists, searches
+//! and counts need this, because each *share* (partition) knows only the transactions of its own
+//! *blocks* (hash slots). Blocks can move during a query, so each response names the blocks that it
+//! covers. The result reports the blocks without a response, so that an incomplete list never
+//! passes for a complete one.
 
 use std::time::Duration;
 
@@ -15,32 +19,32 @@ use crate::{
 
 /// How long a list or a count waits for a share.
 pub const PATIENCE: Duration = Duration::from_secs(3);
-/// The pauses before all are asked again. They outlast a planned move, but not a take-over.
+/// The pauses before all shares are asked again. They outlast a planned move, but not a take-over.
 const PAUSES_MS: [u64; 4] = [100, 200, 400, 800];
 
 /// The answer of one share.
 #[derive(Serialize, Deserialize)]
 pub struct Part {
-    /// The blocks that it held all the while.
+    /// The blocks that the share held both before and after it ran the query.
     blocks: Blocks,
     found: Box<RawValue>,
 }
 
 /// The answers of the shares.
 pub struct Gathered<T> {
-    /// Each with the epoch of its share.
+    /// Each response, with the epoch of its share.
     pub parts: Vec<(u32, T)>,
     /// The wanted blocks for which nobody has answered.
     pub missing: Blocks,
 }
 
 impl<T> Gathered<T> {
-    /// The answers.
+    /// The responses, without the epochs of their shares.
     pub fn found(self) -> impl Iterator<Item = T> {
         self.parts.into_iter().map(|(_, found)| found)
     }
 
-    /// Says that `what` is missing, if it is.
+    /// A warning that `what` is missing for some blocks; `None` if the result is complete.
     pub fn unchecked(&self, what: &str) -> Option<String> {
         let count = self.missing.len();
         (count > 0)
@@ -48,7 +52,7 @@ impl<T> Gathered<T> {
     }
 }
 
-/// Makes the answer of a share.
+/// The share's side: runs the query `find`, and adds the blocks that its result covers.
 pub async fn part<T: Serialize>(
     members: &Members,
     find: impl Future<Output = Result<T, Problem>>,
@@ -68,8 +72,8 @@ where
     gather_of(members, Blocks::ALL, call, PATIENCE).await
 }
 
-/// Asks the shares that hold these blocks. While a block is on its way, so that none or two answer
-/// for it, all are asked again.
+/// Asks the shares that hold the `wanted` blocks. While a block moves, no share or two shares may
+/// answer for it; then all are asked again.
 pub async fn gather_of<C, T>(
     members: &Members,
     wanted: Blocks,
@@ -80,15 +84,19 @@ where
     C: Call<Response = Part> + Clone,
     T: DeserializeOwned,
 {
-    let (end, mut pauses) = (Instant::now() + patience, PAUSES_MS.into_iter());
+    let end = Instant::now() + patience;
+    let mut pauses = PAUSES_MS.into_iter();
     loop {
-        let (map, mut calls) = (members.spread.map(), Vec::new());
-        let has_some = |it: &&Share| wanted == Blocks::ALL || wanted.without(it.blocks) != wanted;
-        for &Share { epoch, .. } in map.shares.iter().filter(has_some) {
+        let map = members.spread.map();
+        let mut calls = Vec::new();
+        let holds_wanted =
+            |it: &&Share| wanted == Blocks::ALL || wanted.without(it.blocks) != wanted;
+        for &Share { epoch, .. } in map.shares.iter().filter(holds_wanted) {
             let answer = timeout_at(end, members.call(To::Share(epoch), call.clone()));
             calls.push(async move { Some((epoch, answer.await.ok()?.ok()?)) });
         }
-        let (gathered, overlaps) = join(wanted, join_all(calls).await.into_iter().flatten());
+        let (gathered, overlaps) =
+            merge_responses(wanted, join_all(calls).await.into_iter().flatten());
         // The next round needs time, too, or its silence would replace these answers.
         let pause = pauses.next().map(Duration::from_millis);
         match pause.filter(|pause| Instant::now() + *pause + patience / 4 < end) {
@@ -100,12 +108,14 @@ where
     }
 }
 
-/// Also returns whether two have answered for one block.
-fn join<T: DeserializeOwned>(
+/// Merges the responses. Also returns whether two shares have answered for one block.
+fn merge_responses<T: DeserializeOwned>(
     wanted: Blocks,
     parts: impl Iterator<Item = (u32, Part)>,
 ) -> (Gathered<T>, bool) {
-    let (mut all, mut answered, mut overlaps) = (Vec::new(), Blocks::NONE, false);
+    let mut all = Vec::new();
+    let mut answered = Blocks::NONE;
+    let mut overlaps = false;
     for (epoch, Part { blocks, found }) in parts {
         let Ok(found) = serde_json::from_str(found.get()) else { continue };
         overlaps |= answered.without(blocks) != answered;
@@ -124,7 +134,7 @@ mod tests {
             let found = RawValue::from_string((*found).into()).unwrap();
             (1, Part { blocks: blocks.clone().collect(), found })
         };
-        join(Blocks::ALL, parts.iter().map(part))
+        merge_responses(Blocks::ALL, parts.iter().map(part))
     }
 
     #[test]

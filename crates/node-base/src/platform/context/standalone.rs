@@ -1,4 +1,6 @@
-//! The context of one feature that runs without a node, as the keys of a proxy do.
+//! Opens and closes a `Context` for one feature that runs without a node, as the idempotency keys
+//! of a proxy do. No coordinator claims resources there, so the feature may always act. The
+//! services of keys and locks call it when they are opened by themselves.
 
 use std::{path::Path, sync::Arc};
 

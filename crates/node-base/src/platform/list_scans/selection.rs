@@ -1,6 +1,7 @@
-//! Lists by labels, and by the time of the last change.
-//!
-//! Time has no index. It rises with the position, so a range of times is a range of positions.
+//! Filters a list of the log's streams by labels, and by the time of the last change. The log has
+//! no index on time. But time rises with the position, so a range of times is a range of positions,
+//! whose upper end a binary search finds without reading the whole log. The list of transactions
+//! uses this for its filters.
 
 use handfast_log::{Line, ListQuery, LogError, LogReader, Page, Position};
 
@@ -12,7 +13,7 @@ const DISORDER_MS: u64 = 2_000;
 const READS_MAX: usize = 20;
 /// The lines of a read that follows one whose lines were all outside of the range.
 const SKIPPING_LIMIT: usize = 1_000;
-/// A bisection ends at this distance, because one read covers the rest.
+/// The binary search ends at this distance, because one read covers the rest.
 const NEAR_POSITIONS: u64 = 32;
 
 /// The filters of a list that a [`ListQuery`] lacks.

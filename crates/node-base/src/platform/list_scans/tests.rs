@@ -1,3 +1,6 @@
+//! Tests that cached scans and ranges of time give the same pages as a full scan would. They also
+//! count the scans, since avoiding them is the purpose of the cache.
+
 use std::{
     collections::BTreeMap,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},

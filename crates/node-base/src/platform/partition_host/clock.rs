@@ -1,4 +1,7 @@
-//! The time that machines are told.
+//! The monotonic clock from which machines get the time for leases and fencing tokens. The system's
+//! clock can be set back, and a token that falls would let an earlier holder of a lock pass for the
+//! newest. So this clock starts above the last time in the log, and then counts only elapsed time.
+//! `Machines` reads it for each input.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -10,14 +13,15 @@ use serde::de::DeserializeOwned;
 /// Fencing tokens of the last moments before a stop may be a little higher than the last record's.
 const MARGIN_US: u64 = 1_000_000;
 
-/// Tells the time for leases and for fencing tokens. It is set once, at the start, and goes on by
-/// itself, so that a change of the system's clock cannot make tokens fall.
+/// Tells the time for leases and for fencing tokens. It is set once, at the start, so that a change
+/// of the system's clock cannot make tokens fall.
 #[derive(Clone, Copy)]
 pub(super) struct Clock {
     started: Instant,
     /// How long the log was open before this start.
     before: Duration,
-    /// The first stamp of this start. It is higher than those of all earlier ones.
+    /// The first stamp of this start, in microseconds. It is higher than the stamps of all earlier
+    /// starts.
     first: u64,
 }
 
@@ -44,7 +48,8 @@ impl Clock {
     /// The clock of a share. The cluster's time is never below that of a record, so it needs no
     /// margin.
     pub(super) fn of_share(log: &dyn NodeLog, spread: &dyn Spread) -> Result<Self, LogError> {
-        let (before, first) = (log.open_before()?, spread.now_ms().saturating_mul(1_000));
+        let before = log.open_before()?;
+        let first = spread.now_ms().saturating_mul(1_000);
         Ok(Self { started: Instant::now(), before, first })
     }
 

@@ -1,5 +1,7 @@
-//! Machines of one kind, with a log and a clock of their own. Locks, idempotency keys, consumer
-//! groups and flows run on it.
+//! Lets async code send requests to the state machines of one partition, and await their answers.
+//! The machines run on a thread of their own, with their own log and clock. This wrapper matches
+//! answers with callers, and tells a request that had no effect from one whose outcome is unknown.
+//! Locks, idempotency keys, consumer groups and flows each run on one `Machines`.
 
 use std::{
     sync::{
@@ -76,7 +78,8 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
         Self::open_only(log, &open, context, stamp, forget_ends)
     }
 
-    /// As [`Machines::open`], but loads only these. The others restart at their next input.
+    /// As [`Machines::open`], but loads only the machines that `open` names. The others restart at
+    /// their next input.
     #[doc(hidden)]
     pub fn open_only(
         mut log: Box<dyn NodeLog>,
@@ -91,7 +94,7 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
         if context.ownership.has_epochs() {
             recovered.partition.on_stall(STALL, move |live| forget_ends(live, clock.now()));
         }
-        report(&recovered.damaged);
+        log_damaged(&recovered.damaged);
         let machines = Self(Arc::new(Shared {
             driver: recovered.driver(),
             callers: Callers::default(),
@@ -132,7 +135,8 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
                     let not_asked = if refused.is_elsewhere() {
                         NotTaken::Stopped.into()
                     } else {
-                        let (name, why) = (&*refused.input.stream, refused.why);
+                        let name = &*refused.input.stream;
+                        let why = refused.why;
                         tracing::error!(name, why, "the records of this name are damaged");
                         NotAsked::Damaged
                     };
@@ -144,7 +148,8 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
         );
     }
 
-    /// Finishes what was asked for, ends the waits of all who have no answer, and closes the log.
+    /// Finishes the queued inputs, ends the waits of all callers without an answer, and closes the
+    /// log.
     pub async fn stop(&self) {
         self.0.driver.stop().await;
         let Context { ownership, tasks, .. } = &self.0.context;
@@ -164,7 +169,7 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
         self.0.clock.now()
     }
 
-    /// Checks that fewer machines than this are in memory.
+    /// Checks that fewer than `most` machines are in memory.
     ///
     /// # Errors
     /// There are too many, or the machines have stopped.
@@ -210,9 +215,9 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
     ) -> Answered<A> {
         let waiting = self.send(name, input)?;
         let gone = Some((waiting.request, gone));
-        let mut leaving = Leaving { machines: self, name, gone };
+        let mut guard = CancelGuard { machines: self, name, gone };
         let answer = self.answered(waiting).await.ok_or(NotAsked::Unknown)?;
-        leaving.gone = None;
+        guard.gone = None;
         answer
     }
 
@@ -226,7 +231,8 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
         input: impl FnOnce(RequestId, Now) -> M::Input,
     ) -> Result<Waiting<(), Answered<A>>, NotTaken> {
         let waiting = self.0.callers.wait(());
-        let (stream, input) = (Arc::clone(name), input(waiting.request, self.now()));
+        let stream = Arc::clone(name);
+        let input = input(waiting.request, self.now());
         self.0.driver.try_send(Addressed { stream, input, fresh: false })?;
         Ok(waiting)
     }
@@ -258,13 +264,14 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
         super::ask(&self.0.context.ownership, &self.0.driver, job).await
     }
 
-    /// Serves more blocks, and loads these of their machines.
+    /// Begins to serve more blocks (hash slots), and loads those of their machines that `open`
+    /// names.
     #[doc(hidden)]
     pub async fn adopt(&self, blocks: Blocks, open: Vec<Arc<str>>) -> Result<(), NotTaken> {
         let adopt = move |partition: &mut Partition<M>| {
             partition.adopt(blocks, &open).map(|(staged, damaged)| (damaged, staged))
         };
-        self.0.driver.change(adopt).await.map(|damaged| report(&damaged))
+        self.0.driver.change(adopt).await.map(|damaged| log_damaged(&damaged))
     }
 
     /// Writes and forgets the machines of these blocks, and their timers. Returns the live states.
@@ -285,21 +292,21 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
     }
 }
 
-fn report(damaged: &[LogError]) {
+fn log_damaged(damaged: &[LogError]) {
     for error in damaged {
         tracing::error!(%error, "a name cannot be used, since its records are damaged");
     }
 }
 
-/// A request that waits for its answer.
-struct Leaving<'a, M: Machine, A: Send + 'static, G: FnOnce(RequestId, Now) -> M::Input> {
+/// Tells a machine that its caller has gone, if the request is dropped before its answer.
+struct CancelGuard<'a, M: Machine, A: Send + 'static, G: FnOnce(RequestId, Now) -> M::Input> {
     machines: &'a Machines<M, A>,
     name: &'a Arc<str>,
-    /// What to send if it is dropped.
+    /// The request, and the function that makes the input to send. `None` once the answer has come.
     gone: Option<(RequestId, G)>,
 }
 
-impl<M, A, G> Drop for Leaving<'_, M, A, G>
+impl<M, A, G> Drop for CancelGuard<'_, M, A, G>
 where
     M: Machine,
     A: Send + 'static,

@@ -1,4 +1,6 @@
-//! The problems of requests that no machine has answered.
+//! Converts the reasons why a machine gave no answer into the errors of the API. The codes tell a
+//! client whether nothing has happened (`busy`, `stopping`), or whether the outcome is unknown. The
+//! features get these conversions through `?`.
 
 use handfast_runtime::NotTaken;
 

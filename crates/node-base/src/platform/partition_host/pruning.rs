@@ -1,4 +1,7 @@
-//! Removes old machines from a log.
+//! Deletes the records of finished machines from a log after their retention, so that the log does
+//! not grow for ever. A background task does this once a minute. It works in small batches on the
+//! partition's thread, so that requests can run between them. `Machines` and the coordinator start
+//! one such task for each log.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +19,7 @@ const PRUNE_AT_ONCE: usize = 500;
 
 /// Why old machines were not pruned. The next attempt prunes them.
 #[derive(Debug, thiserror::Error)]
-enum Unpruned {
+enum PruneError {
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
@@ -39,9 +42,11 @@ pub fn keep_pruned<M: Machine>(
             last += passed;
             match prune(&driver, passed, retention).await {
                 Ok(old) => on_pruned(old),
-                Err(Unpruned::Log(error)) => tracing::error!(%error, "old records were not pruned"),
-                Err(Unpruned::NotTaken(NotTaken::Full)) => {}
-                Err(Unpruned::NotTaken(NotTaken::Stopped)) => return,
+                Err(PruneError::Log(error)) => {
+                    tracing::error!(%error, "old records were not pruned")
+                }
+                Err(PruneError::NotTaken(NotTaken::Full)) => {}
+                Err(PruneError::NotTaken(NotTaken::Stopped)) => return,
             }
         }
     });
@@ -53,7 +58,7 @@ async fn prune<M: Machine>(
     driver: &Driver<M>,
     passed: Duration,
     retention: Duration,
-) -> Result<Position, Unpruned> {
+) -> Result<Position, PruneError> {
     let old = driver.ask(move |partition| {
         let old = partition.log().aged(passed, retention)?;
         // The last record stays: it tells the next start when this one ended.

@@ -1,4 +1,7 @@
-//! Checks that a request to the event store names only what is in the token's scope.
+//! Checks that a request to the event store names only streams, subjects and locks within the
+//! token's scope. Otherwise one team could write to the streams of another, or hold up its appends.
+//! The event store calls these checks for an append, and `text.rs` for the branches of a
+//! transaction.
 
 use handfast_wire::{self as wire, EventCheck};
 

@@ -1,8 +1,8 @@
-//! Takes the names of others out of an answer.
-//!
-//! Teams that share a resource wait for each other, and the node says for whom. These sentences are
-//! stored with a transaction, and who will read them is not known then. So each is a [`GidPhrase`],
-//! in which the gid can be found again.
+//! Removes the names of other teams from a response to a token with a scope. Teams that share a
+//! resource wait for each other, and the node's messages name the transaction that is waited for.
+//! These messages are stored before anybody knows who will read them, so each is a [`GidPhrase`],
+//! in which the gid can be found again. The handlers of the API pass their results through
+//! `Scope::hidden`.
 
 use handfast_wire as wire;
 
@@ -17,7 +17,7 @@ pub const HIDDEN: &str = "(hidden)";
 
 /// An answer that may name what is outside a scope.
 pub trait Hide {
-    /// Removes these names.
+    /// Removes the names that are outside `scope`.
     fn hide(&mut self, scope: &Scope);
 }
 
@@ -36,7 +36,7 @@ impl Scope {
     }
 }
 
-/// A sentence of the node.
+/// Hides the gids in a message that the node has written.
 impl Hide for String {
     fn hide(&mut self, scope: &Scope) {
         for phrase in GidPhrase::ALL {
@@ -145,7 +145,8 @@ impl Hide for Problem {
         problem.cure.hide(scope);
         problem.transaction.iter_mut().for_each(|known| known.hide(scope));
         if let Some(held) = &mut problem.lock {
-            let (all, is_own) = (held.holders.len(), scope.has_name(&held.name));
+            let all = held.holders.len();
+            let is_own = scope.has_name(&held.name);
             held.holders
                 .retain(|it| if it.transaction { scope.shows_gid(&it.owner) } else { is_own });
             if held.holders.len() < all {

@@ -1,4 +1,6 @@
-//! Limits a list by name, such as that of locks or streams, to the token's prefixes.
+//! Limits a list that is ordered by name, such as that of locks or streams, to the token's
+//! prefixes. A token may have several prefixes, so one list becomes several range reads, which are
+//! joined into one page. The names of other teams are then never read.
 
 use super::Scope;
 use crate::problem::Problem;
@@ -16,8 +18,8 @@ impl Scope {
         Ok(ranges)
     }
 
-    /// One page of a list by name. `read` gives at most so many entries that have a prefix, and
-    /// its own `next`.
+    /// One page of a list by name. `read` gets a prefix and a limit, and returns the entries and
+    /// its own cursor for the next page.
     #[doc(hidden)]
     pub async fn page<T, F: Future<Output = Result<(Vec<T>, Option<String>), Problem>>>(
         &self,

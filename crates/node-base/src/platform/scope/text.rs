@@ -1,4 +1,7 @@
-//! Checks the resources and names in what a token sends: transactions, branches and sagas.
+//! Checks that the transactions, branches and saga definitions that a token sends stay within its
+//! scope. A branch can name a resource, a lock, a stream or another saga in many fields, and a
+//! field that is not checked would reach another team's data. The API calls these checks before it
+//! begins a transaction, adds a branch, or stores or runs a saga.
 
 use handfast_saga::{gid_started_by, saga_started_by};
 use handfast_wire::{self as wire, EventCheck, NewEvent};
@@ -10,7 +13,7 @@ use crate::problem::Problem;
 const EVENTS: &str = "events";
 
 /// A name that needs a prefix, and the field that has it.
-type Named<'a> = (&'static str, &'a str);
+type FieldAndName<'a> = (&'static str, &'a str);
 
 impl Scope {
     /// Checks a transaction.
@@ -21,26 +24,27 @@ impl Scope {
         wanted.gid.iter().try_for_each(|gid| self.check_name("gid", gid))?;
         wanted.ask.iter().try_for_each(|ask| self.check_resource("ask.resource", &ask.resource))?;
         wanted.sessions.values().try_for_each(|at| self.check_resource("sessions", at))?;
-        let holds = wanted.isolation != Some(wire::TransactionIsolation::Snapshot);
-        self.check_parts(&wanted.locks, &wanted.branches, holds)
+        let locks_reads = wanted.isolation != Some(wire::TransactionIsolation::Snapshot);
+        self.check_locks_and_branches(&wanted.locks, &wanted.branches, locks_reads)
     }
 
     /// Checks the locks and branches of a transaction or a saga. A template needs the prefix before
     /// its first value, so that no value can lead outside.
     #[doc(hidden)]
     pub fn check_text(&self, locks: &[String], branches: &[wire::Branch]) -> Result<(), Problem> {
-        self.check_parts(locks, branches, true)
+        self.check_locks_and_branches(locks, branches, true)
     }
 
-    /// With `holds`, what the branches read stays locked until the transaction ends.
-    fn check_parts(
+    /// With `locks_reads`, the events that the branches read stay locked until the transaction
+    /// ends.
+    fn check_locks_and_branches(
         &self,
         locks: &[String],
         branches: &[wire::Branch],
-        holds: bool,
+        locks_reads: bool,
     ) -> Result<(), Problem> {
         locks.iter().try_for_each(|lock| self.check_name("locks", lock))?;
-        branches.iter().try_for_each(|branch| self.check_one(branch, holds))?;
+        branches.iter().try_for_each(|branch| self.check_branch_names(branch, locks_reads))?;
         if !self.has_resources([]) {
             return Err(
                 self.no_resource("`branches`: the token may not send its own branches".into())
@@ -54,10 +58,10 @@ impl Scope {
     /// # Errors
     /// Its resource, or the first of its names, is outside the scope.
     pub fn check_branch(&self, branch: &wire::Branch) -> Result<(), Problem> {
-        self.check_one(branch, true)
+        self.check_branch_names(branch, true)
     }
 
-    fn check_one(&self, branch: &wire::Branch, holds: bool) -> Result<(), Problem> {
+    fn check_branch_names(&self, branch: &wire::Branch, locks_reads: bool) -> Result<(), Problem> {
         if self.is_all() {
             return Ok(());
         }
@@ -69,7 +73,8 @@ impl Scope {
                 self.check_saga("do", saga)?;
             }
             names(branch).into_iter().try_for_each(|(field, name)| self.check_name(field, name))?;
-            if let Some(read) = branch.read.as_ref().filter(|it| holds && it.stream.is_none()) {
+            if let Some(read) = branch.read.as_ref().filter(|it| locks_reads && it.stream.is_none())
+            {
                 let one = [wire::EventQuery { types: Vec::new(), tags: read.tags.clone() }];
                 let query = if read.query.is_empty() { &one[..] } else { &read.query };
                 self.check_held_query("read", query)?;
@@ -100,12 +105,12 @@ impl Scope {
 }
 
 /// The names in the order of the text, which filling in values does not change.
-fn all_names<'a>(locks: &'a [String], branches: &'a [wire::Branch]) -> Vec<Named<'a>> {
+fn all_names<'a>(locks: &'a [String], branches: &'a [wire::Branch]) -> Vec<FieldAndName<'a>> {
     let locks = locks.iter().map(|lock| ("locks", lock.as_str()));
     locks.chain(branches.iter().flat_map(names)).collect()
 }
 
-fn names(branch: &wire::Branch) -> Vec<Named<'_>> {
+fn names(branch: &wire::Branch) -> Vec<FieldAndName<'_>> {
     let mut names = Vec::new();
     names.extend(branch.fence.iter().map(|fence| ("fence.lock", fence.lock.as_str())));
     names.extend(branch.order_key.as_deref().map(|key| ("order_key", key)));

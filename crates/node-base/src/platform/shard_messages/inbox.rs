@@ -1,4 +1,7 @@
-//! Messages from peers, and the count of those that are dropped.
+//! Parses a batch of commit-protocol messages that a node or a shard has received from a peer. A
+//! message that cannot be parsed or delivered is dropped, which the protocols allow. Such messages
+//! are counted, and each reason is logged once, so that an operator can find a peer with a wrong
+//! name or version.
 
 use std::{
     collections::BTreeSet,

@@ -1,9 +1,8 @@
-//! The queue of messages to one peer.
-//!
-//! The queue is bounded. If it is full, a message is dropped, and its machine sends it again when a
-//! timer expires. One task sends the queued messages together as one request, over a connection
-//! that stays open. It never retries a request, because the machines know better which messages are
-//! still needed.
+//! Queues the commit-protocol messages to one peer (a node or a shard), so that a state machine
+//! never waits for the network. If the bounded queue is full, a message is dropped, and its machine
+//! sends it again when a timer expires. One task sends the queued messages together as one request,
+//! over a connection that stays open. It never retries a request, because the machines know better
+//! which messages are still needed.
 
 use std::{
     sync::{
@@ -27,10 +26,10 @@ use crate::platform::tasks::Tasks;
 /// Most messages that wait for one peer.
 const QUEUE_MAX: usize = 4_096;
 /// Most time for one request.
-const WITHIN: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause after a failed request, so that a dead peer costs little. It is short compared with the
 /// machines' timers.
-const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(100);
 
 /// Sends messages to one peer. If this is dropped, its task ends.
 pub struct Outbox {
@@ -103,7 +102,7 @@ async fn deliver(
                     tracing::warn!(peer = name, why, "messages to a peer are lost");
                 }
                 callers.next();
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
             }
         }
     }
@@ -112,7 +111,7 @@ async fn deliver(
 async fn send(caller: &Caller, messages: Messages) -> Result<(), String> {
     stop_point::reach("before_messages");
     let body = serde_json::to_vec(&messages).expect("messages are made of what JSON can say");
-    match caller.call(Method::POST, "/v1/messages", body, WITHIN).await {
+    match caller.call(Method::POST, "/v1/messages", body, REQUEST_TIMEOUT).await {
         Ok((StatusCode::OK, _)) => Ok(()),
         Ok((status, _)) => Err(format!("it answered {status}")),
         Err(error) => Err(error.to_string()),

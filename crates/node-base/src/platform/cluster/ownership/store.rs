@@ -1,5 +1,7 @@
-//! What the storage says about this node: whether it answers, and whether another node has taken
-//! it over.
+//! The part of `Ownership` that asks the cluster's store (its shared database) whether this node is
+//! still the leader. Each take-over raises the *epoch* and *deposes* the earlier node, which must
+//! then neither answer nor call anybody, since its memory is out of date. Requests also learn here
+//! that the store is down, so that they fail quickly and do not hang.
 
 use std::{
     sync::Arc,
@@ -21,20 +23,21 @@ use crate::{
     problem::{Problem, codes},
 };
 
-/// Time between two looks at whether the storage is available.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Time between two checks of whether the storage is available.
+const CHECK_EVERY: Duration = Duration::from_millis(50);
 /// How long a request that was taken still waits for a store that is not available.
-const PATIENCE: Duration = Duration::from_millis(500);
+const OUTAGE_GRACE: Duration = Duration::from_millis(500);
 
 pub(super) struct Store {
     storage: Arc<dyn Storage>,
     epochs: Option<Arc<dyn Epochs>>,
     members: Option<Members>,
-    /// When the last confirmation began that succeeded. Locked while one runs.
+    /// When the last successful confirmation began. It is locked while a confirmation runs.
     confirmed: Mutex<Option<Instant>>,
 }
 
-/// The place of a node in its cluster. The owner of a cluster that is not spread is `Single`.
+/// The role of a node in its cluster. In a spread cluster, names fall into blocks (hash slots), and
+/// each share runs some of them. The owner of a cluster that is not spread is `Single`.
 #[derive(Clone, Copy)]
 pub enum ClusterRole<'a> {
     /// It has all transactions, locks and events.
@@ -46,11 +49,12 @@ pub enum ClusterRole<'a> {
 }
 
 impl Ownership {
-    /// For the node or share that has opened this storage. One that is spread needs the way to
-    /// the other nodes.
+    /// The ownership of the node or share that has opened this storage. A spread cluster needs the
+    /// `transport` to the other nodes.
     #[doc(hidden)]
     pub fn among(storage: &Arc<dyn Storage>, transport: Option<Arc<dyn Transport>>) -> Self {
-        let (epochs, confirmed) = (storage.epochs(), Mutex::default());
+        let epochs = storage.epochs();
+        let confirmed = Mutex::default();
         let members = storage.spread().zip(transport);
         let holding = Arc::default();
         let members = members.map(|(spread, transport)| Members { spread, transport, holding });
@@ -78,8 +82,8 @@ impl Ownership {
         self.members().is_some_and(|members| members.spread.map().has_ended(run))
     }
 
-    /// Waits for the end of a branch. An owner that stops does not: the shares end their branches
-    /// at its successor.
+    /// Waits for the end of a branch. In a spread cluster, returns `None` if the node stops first:
+    /// the shares end their branches at the owner's successor.
     #[doc(hidden)]
     pub async fn unless_leaving<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
         match self.role() {
@@ -103,7 +107,7 @@ impl Ownership {
 
     /// Notes that another node has taken over. This one calls and answers nobody from now on.
     pub(crate) fn depose(&self) {
-        self.0.send_modify(|standing| (standing.is_deposed, standing.is_stopping) = (true, true));
+        self.0.send_modify(|state| (state.is_deposed, state.is_stopping) = (true, true));
         self.interrupt();
     }
 
@@ -130,7 +134,7 @@ impl Ownership {
     /// Refuses new work from now on.
     #[doc(hidden)]
     pub fn hand_over(&self) {
-        self.0.send_modify(|standing| standing.is_handing_over = true);
+        self.0.send_modify(|state| state.is_handing_over = true);
     }
 
     #[doc(hidden)]
@@ -151,8 +155,8 @@ impl Ownership {
         if matches!(error, LogError::Deposed { .. }) {
             self.depose();
         }
-        let standing = self.0.borrow();
-        match standing.is_deposed || standing.is_closed {
+        let state = self.0.borrow();
+        match state.is_deposed || state.is_closed {
             true => Problem::new(&codes::STOPPING, "the node no longer owns its storage"),
             false => Problem::new(&codes::STORE_UNAVAILABLE, error.to_string()),
         }
@@ -170,13 +174,14 @@ impl Ownership {
     #[doc(hidden)]
     pub async fn confirm(&self) -> Result<(), Problem> {
         let Some(store) = self.1.as_ref().filter(|_| self.has_epochs()) else { return Ok(()) };
-        let asked = Instant::now();
+        let called_at = Instant::now();
         // Boxed, because many requests hold this future, and with a directory none comes here.
         let confirmed = Box::pin(self.unless_down(async {
             let mut confirmed = store.confirmed.lock().await;
-            if confirmed.is_none_or(|began| began <= asked) {
-                let (began, storage) = (Instant::now(), Arc::clone(&store.storage));
-                self.ask(move || storage.check()).await?;
+            if confirmed.is_none_or(|began| began <= called_at) {
+                let began = Instant::now();
+                let storage = Arc::clone(&store.storage);
+                self.query_store(move || storage.check()).await?;
                 *confirmed = Some(began);
             }
             Ok(())
@@ -184,33 +189,34 @@ impl Ownership {
         confirmed.await.unwrap_or_else(|| Err(no_answer()))
     }
 
-    async fn ask<T: Send + 'static>(
+    async fn query_store<T: Send + 'static>(
         &self,
-        question: impl FnOnce() -> Result<T, LogError> + Send + 'static,
+        query: impl FnOnce() -> Result<T, LogError> + Send + 'static,
     ) -> Result<T, Problem> {
-        let answer = spawn_blocking(question).await.map_err(|_| no_answer())?;
+        let answer = spawn_blocking(query).await.map_err(|_| no_answer())?;
         answer.map_err(|error| self.refusal(&error))
     }
 
-    /// Checks that this node may replace an epoch that a resource keeps. A later one deposes it,
-    /// and one that its store lacks fences it. A share replaces none, and works under any owner.
+    /// Checks that this node may replace the epoch `other`, which has claimed the resource `name`.
+    /// A later epoch deposes this node, and an epoch that the store lacks fences it. A share
+    /// replaces no epoch, and works under any owner.
     #[doc(hidden)]
     pub async fn check_earlier(&self, name: &str, other: Epoch) -> Result<(), Unreachable> {
         let epochs = self.1.as_ref().and_then(|store| store.epochs.clone());
         let Some((epochs, ours)) = epochs.zip(self.epoch()) else { return Ok(()) };
         let Epoch { number, id, progress } = other;
         let is_earlier = number < ours.number || matches!(self.role(), ClusterRole::Share(_));
-        let is_known = self.ask(move || {
+        let is_known = self.query_store(move || {
             Ok(epochs.knows(number, id)?
                 && (!is_earlier || epochs.has_reached(number, progress)?))
         });
-        let unasked = |problem: Problem| Unreachable(problem.line());
-        match is_known.await.map_err(unasked)? {
+        let as_unreachable = |problem: Problem| Unreachable(problem.line());
+        match is_known.await.map_err(as_unreachable)? {
             true if is_earlier => return Ok(()),
             true => self.depose(),
             false => {
                 // The answer may be that of a server which the store has left behind.
-                self.confirm().await.map_err(unasked)?;
+                self.confirm().await.map_err(as_unreachable)?;
                 self.fence(&format!(
                     "the resource `{name}` was claimed by an owner with epoch {number}, and this \
                      node's store lacks that epoch, or its end"
@@ -220,11 +226,12 @@ impl Ownership {
         Err(Unreachable(format!("it was claimed by another owner, with epoch {number}")))
     }
 
-    /// A map that is at least as new as this call, and can no longer be lost.
+    /// The map of blocks to shares, in a version that is at least as new as this call and can no
+    /// longer be lost.
     #[doc(hidden)]
     pub async fn confirmed_map(&self) -> Result<Arc<Map>, Problem> {
         let spread = Arc::clone(&self.members().ok_or_else(no_answer)?.spread);
-        let map = self.unless_down(self.ask(move || spread.confirmed_map())).await;
+        let map = self.unless_down(self.query_store(move || spread.confirmed_map())).await;
         map.unwrap_or_else(|| Err(no_answer()))
     }
 
@@ -245,7 +252,7 @@ impl Ownership {
     async fn until_down(&self) {
         let mut was_down = self.check_available().is_err();
         loop {
-            sleep(PATIENCE).await;
+            sleep(OUTAGE_GRACE).await;
             let is_down = self.check_available().is_err();
             if was_down && is_down {
                 return;
@@ -267,14 +274,14 @@ impl Ownership {
                 _ => {}
             }
             was_down = available.is_err();
-            let deposed = self.wait_for(|standing| standing.is_deposed);
-            let _ = tokio::time::timeout(LOOK_EVERY, deposed).await;
+            let deposed = self.wait_for(|state| state.is_deposed);
+            let _ = tokio::time::timeout(CHECK_EVERY, deposed).await;
         }
         tasks.fail(LogError::Deposed { location: store.storage.location() });
     }
 
-    /// For a node that closes: after `grace`, it does not wait for a store that is not available.
-    /// Never returns.
+    /// Keeps a closing node from hanging: after `grace`, interrupts the calls that wait for an
+    /// unavailable store. Never returns.
     #[doc(hidden)]
     pub async fn give_up_after(&self, grace: Duration) {
         sleep(grace).await;
@@ -282,7 +289,7 @@ impl Ownership {
             if self.check_available().is_err() {
                 self.interrupt();
             }
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_EVERY).await;
         }
     }
 }
