@@ -1,4 +1,7 @@
-//! The types of requests, their checks, and the views of transactions. Nothing here does I/O.
+//! The coordinator's logic that needs no I/O. It checks requests and converts them into the core's
+//! types, fills in the templates of calls, interprets the responses of services, and converts
+//! states into the API's views. All other parts of the coordinator build on it. Since it is pure,
+//! dry runs and `saga test` can use the same code as a real run.
 
 mod attempts;
 pub mod checks;

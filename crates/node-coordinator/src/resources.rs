@@ -1,4 +1,8 @@
-//! The resources: their participants, claims and health.
+//! The table of a node's *resources*: the databases, services, brokers and workers that
+//! transactions can name. Clients name resources and never addresses, so every call and every
+//! search of recovery finds its participant here. This file opens each resource from its settings,
+//! and checks that the branches of a request fit their resources. `lifecycle` fills the table at
+//! the start, and a reload can add to it.
 
 pub(super) mod brokers;
 mod event_store;
@@ -52,7 +56,7 @@ impl Deref for Resources {
     }
 }
 
-/// A resource that is in no table, and has not connected.
+/// A resource that is opened from its settings, but is not in the table yet and has not connected.
 pub(crate) struct NewResource {
     pub(crate) name: String,
     pub(crate) participant: Arc<dyn Participant>,
@@ -94,13 +98,14 @@ impl ResourceOptions {
 }
 
 impl NewResource {
-    /// A resource that is only its participant.
+    /// A resource with this participant, and with defaults for everything else.
     pub(crate) fn of(
         name: String,
         participant: Arc<dyn Participant>,
         calls: (usize, Duration),
     ) -> Self {
-        let (service, pace) = (ServiceSettings::default(), Pace::new(None, false));
+        let service = ServiceSettings::default();
+        let pace = Pace::new(None, false);
         Self {
             name,
             participant,
@@ -147,7 +152,8 @@ impl NewResource {
             return Ok(Self::of_workers(name, lease));
         }
         let calls = (settings.connections_max, settings.statement_timeout);
-        let (service, server) = (settings.service.clone(), ServerAddress::of(&settings.url));
+        let service = settings.service.clone();
+        let server = ServerAddress::of(&settings.url);
         let Some(replies) = options.broker else {
             let calls =
                 (calls.0, if service.has_default_timeout { Duration::MAX } else { calls.1 });
@@ -168,9 +174,10 @@ impl NewResource {
 }
 
 impl Resources {
-    /// It has no resource yet.
+    /// An empty table.
     pub(crate) fn new(runs: Arc<Runs>) -> Self {
-        let (role, telemetry) = (Arc::clone(runs.role()), Arc::clone(runs.telemetry()));
+        let role = Arc::clone(runs.role());
+        let telemetry = Arc::clone(runs.telemetry());
         let table = Growing::new(ResourceTable::new());
         Self { role, telemetry, runs, table, own_commits: own_commits::OwnCommits::default() }
     }

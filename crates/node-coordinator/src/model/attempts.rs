@@ -1,7 +1,8 @@
-//! The latest calls to the branches of open runs, and their results.
-//!
-//! They are for timelines only, and are forgotten with the run and with the process. Each open run
-//! has its own list, so the list is small.
+//! Remembers the latest calls to the branches of each unfinished run, with their durations and
+//! errors. The log does not record every attempt, so without this list a timeline could not show
+//! why a step is being retried. The list is only for display, and is forgotten with the run and
+//! with the process. The code that calls participants adds to it, and each run has its own short
+//! list.
 
 use std::{num::NonZeroU32, time::Duration};
 
@@ -9,20 +10,20 @@ use handfast_core::{plan::Verb, transaction::Index};
 
 /// Most attempts that are kept for one run; older ones are forgotten.
 const ATTEMPTS_MAX: usize = 32;
-/// The same if more than `MANY` runs are open, since memory counts then.
-const ATTEMPTS_OF_MANY: usize = 1;
-const MANY: usize = 4_096;
+/// The limit while more than `MANY_OPEN_RUNS` runs are open, since memory counts then.
+const ATTEMPTS_MAX_UNDER_LOAD: usize = 1;
+const MANY_OPEN_RUNS: usize = 4_096;
 /// Longest answer that is kept, in bytes.
 const ANSWER_BYTES_MAX: usize = 200;
 
-/// One attempt.
+/// One call to a participant, and its result once that has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Attempt {
-    /// Which branch.
+    /// The position of the branch in its transaction.
     pub(crate) branch: Index,
     /// The kind of call.
     pub(crate) call: CallKind,
-    /// When, in ms since 1970.
+    /// When the call was made, in ms since 1970.
     pub(crate) at_ms: u64,
     /// One more than the milliseconds until the answer; `None` until there is one.
     took: Option<NonZeroU32>,
@@ -44,9 +45,9 @@ impl Attempt {
 pub(crate) struct Attempts(Box<[Attempt]>);
 
 impl Attempts {
-    /// `open` is the number of open runs.
+    /// Notes that a call was made. `open` is the number of open runs.
     pub(crate) fn asked(&mut self, branch: Index, call: CallKind, open: usize, at_ms: u64) {
-        let most = if open > MANY { ATTEMPTS_OF_MANY } else { ATTEMPTS_MAX };
+        let most = if open > MANY_OPEN_RUNS { ATTEMPTS_MAX_UNDER_LOAD } else { ATTEMPTS_MAX };
         let mut all = std::mem::take(&mut self.0).into_vec();
         all.drain(..(all.len() + 1).saturating_sub(most));
         // A vector would reserve room for four.
@@ -55,7 +56,8 @@ impl Attempts {
         self.0 = all.into();
     }
 
-    /// `fault` says why the last attempt of this kind did not succeed, if it did not.
+    /// Notes the answer to the last unanswered call of this kind. `fault` says why it did not
+    /// succeed, if it did not.
     pub(crate) fn answered(
         &mut self,
         branch: Index,
@@ -179,9 +181,9 @@ mod tests {
     fn of_many_runs_less_is_remembered() {
         let mut attempts = Attempts::default();
         for branch in 0..ATTEMPTS_MAX as u8 {
-            attempts.asked(branch, CallKind::Do, MANY, 0);
+            attempts.asked(branch, CallKind::Do, MANY_OPEN_RUNS, 0);
         }
-        attempts.asked(99, CallKind::Do, MANY + 1, 0);
+        attempts.asked(99, CallKind::Do, MANY_OPEN_RUNS + 1, 0);
         let branches: Vec<_> = attempts.all().iter().map(|attempt| attempt.branch).collect();
         assert_eq!(branches, [99]);
     }

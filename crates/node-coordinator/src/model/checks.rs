@@ -1,4 +1,8 @@
-//! Checks requests before anything of them runs.
+//! Validates a request to begin a transaction, and converts it from the API's types into the
+//! core's. A mistake that is found only after some steps have run needs compensations or an
+//! operator, so everything that can be checked is checked first. The API and the stored sagas call
+//! [`Rules::begin`], and the submodules check one subject each. This file also computes the
+//! fingerprint by which a repeated request is recognised.
 
 mod calls;
 mod commands;
@@ -57,7 +61,7 @@ const LOCKS_MAX: usize = 16;
 /// The longest `owner`.
 const OWNER_BYTES_MAX: usize = 64;
 
-/// The rules for requests.
+/// The limits and resources of a node, against which requests are checked.
 #[derive(Clone, Debug)]
 pub struct Rules {
     /// The limits of what requests can contain.
@@ -170,7 +174,8 @@ impl Rules {
     }
 
     fn locks(&self, request: &BeginTransaction) -> Result<WantedLocks, Problem> {
-        let (names, wait_ms) = (&request.locks, request.lock_wait_ms);
+        let names = &request.locks;
+        let wait_ms = request.lock_wait_ms;
         if names.len() > LOCKS_MAX {
             let detail = format!("`locks` has {} entries; the limit is {LOCKS_MAX}", names.len());
             return Err(Problem::new(&codes::BAD_LOCK, detail));
@@ -208,7 +213,8 @@ impl Rules {
         }
     }
 
-    /// All branches of a request. With terms, each one gets its position in the plan.
+    /// Checks and converts all branches of a request. With `terms`, each branch gets its position
+    /// in the plan.
     fn branches(
         &self,
         gid: &str,
@@ -239,6 +245,7 @@ impl Rules {
         each.collect()
     }
 
+    /// Checks what a branch does at its resource, and converts that into the core's type.
     fn work(&self, gid: &str, branch: &wire::Branch, now_ms: u64) -> Result<Work, Problem> {
         handfast_saga::check_branch(branch).map_err(rules::problem)?;
         if branch.wait {
@@ -253,7 +260,7 @@ impl Rules {
         let work = match speaks {
             _ if publishes => Work::Calls(self.messages(gid, branch, now_ms)?.into()),
             BranchContent::Service => Work::Calls(self.calls(gid, branch, now_ms)?.into()),
-            BranchContent::Sql(_) if sql_steps::is_one(branch) => {
+            BranchContent::Sql(_) if sql_steps::is_sql_step(branch) => {
                 Work::Calls(self.sql_calls(branch)?.into())
             }
             BranchContent::Sql(_) | BranchContent::Keys | BranchContent::Events => {
@@ -268,7 +275,7 @@ impl Rules {
 
     /// The work of a branch at a database, a shard or the event store.
     fn prepared_work(&self, branch: &wire::Branch, speaks: BranchContent) -> Result<Work, Problem> {
-        calls::check_none(branch, speaks)?;
+        calls::check_no_service_fields(branch, speaks)?;
         let statement_timeout_ms =
             self.timeout("statement_timeout_ms", branch.statement_timeout_ms)?;
         let lock_timeout_ms = self.timeout("lock_timeout_ms", branch.lock_timeout_ms)?;
@@ -283,7 +290,7 @@ impl Rules {
                 return wrong(format!("`{name}` is a service and takes calls"));
             }
         };
-        let given = calls::of_prepared(branch);
+        let given = calls::prepare_fields(branch);
         let is_taken = |other: &str| other == field || (field, other) == ("events", "read");
         if let Some(other) = given.iter().find(|other| !is_taken(other)) {
             let detail = format!("`{name}` is {what} and takes `{field}`, not `{other}`");
@@ -337,7 +344,7 @@ impl Rules {
     }
 }
 
-/// Enough of a name for a message, which then has room for the cause, however long the name is.
+/// Shortens a name for an error message, so that the message has room for the cause.
 fn shortened_name(name: &str) -> Cow<'_, str> {
     match name.char_indices().nth(2 * NAME_BYTES_MAX) {
         Some((end, _)) => format!("{}…", &name[..end]).into(),
@@ -368,6 +375,7 @@ pub(crate) fn check_owner(owner: &str) -> Result<(), Problem> {
         .cure(cure))
 }
 
+/// Checks that a time in ms is between 1 and `max`, if it is given.
 fn within(field: &str, asked: Option<u64>, max: u64) -> Result<Option<u64>, Problem> {
     match asked {
         Some(ms) if !(1..=max).contains(&ms) => Err(Problem::new(
@@ -393,8 +401,8 @@ fn check_hold(request: &BeginTransaction) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Two requests with the same gid are the same if their fingerprints are equal. They contain what a
-/// request does, but not how long it waits.
+/// Two requests with the same gid are the same if their fingerprints are equal. A fingerprint
+/// covers what a request does, but not how long it waits.
 fn fingerprint(request: &BeginTransaction, is_planned: bool) -> String {
     let BeginTransaction { hold, decide, open, input, ask, branches, locks, owner, .. } = request;
     // The fingerprint stays in the log, and personal data could be guessed from it.
@@ -435,7 +443,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     String::from_utf8(text).expect("it is ASCII")
 }
 
-/// What the branches of a participant contain.
+/// The kind of work that a participant with these capabilities takes: calls, SQL or keys.
 pub(crate) fn speaks(can: Capabilities) -> BranchContent {
     match can {
         Capabilities { takes_calls: true, .. } => BranchContent::Service,

@@ -1,4 +1,7 @@
-//! Evaluates the conditions and the time of a branch.
+//! Evaluates the `if`, `require`, `until` and `for_each` of a branch when its turn comes. The state
+//! machine evaluates no expressions, so it asks for a `Verdict`: go on, skip the branch, or refuse
+//! it. Before a commit, the same function checks deliveries and confirms, while the run can still
+//! abort. `execution` calls it, and so do dry runs.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -22,7 +25,7 @@ use handfast_wire::template::Name;
 
 use super::filling::Filling;
 
-/// What the rules of a branch say at this time.
+/// Decides whether a branch goes on, is skipped or is refused at the time `now_ms`.
 pub fn verdict(filling: &Filling, branch: Index, now_ms: u64) -> Verdict {
     let go = |()| Verdict::Go { now_ms, until_ms: None };
     if filling.is_confirm_before_commit(branch) {

@@ -1,4 +1,7 @@
-//! Converts wire types to the types of the core: statements, parameters, key operations, events.
+//! Converts the SQL statements, key operations and events of a branch from the API's types into the
+//! core's. It enforces their limits on the way, so that a request that is too large or malformed is
+//! refused before any participant gets it. The checks in `checks.rs` call it for each branch at a
+//! database, a shard or the event store.
 
 use std::io;
 
@@ -50,9 +53,9 @@ pub fn keys(ops: Vec<wire::ShardOp>, limits: &Limits) -> Result<Work, Problem> {
         wire::ShardOp::Scan(op) => scan(op),
     };
     let ops: Vec<KeyOp> = ops.into_iter().map(convert).collect::<Result<_, _>>()?;
-    let mut length = Length(0);
+    let mut length = ByteCounter(0);
     serde_json::to_writer(&mut length, &ops).expect("operations are made of what JSON can say");
-    let Length(bytes) = length;
+    let ByteCounter(bytes) = length;
     if bytes > KEYS_JSON_BYTES_MAX {
         let detail = format!(
             "its operations take {bytes} bytes as a shard gets them; {KEYS_JSON_BYTES_MAX} are \
@@ -78,10 +81,10 @@ pub fn events(branch: &wire::Branch) -> Result<Work, Problem> {
     events::checked(events::BranchWork { events, expect, checks, fence, read, holds_streams })
 }
 
-/// Counts the written bytes.
-struct Length(usize);
+/// Measures JSON without keeping it.
+struct ByteCounter(usize);
 
-impl io::Write for Length {
+impl io::Write for ByteCounter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0 += bytes.len();
         Ok(bytes.len())

@@ -1,4 +1,7 @@
-//! Who has committed a leased run. Such a run has no request, so its fingerprint stores this.
+//! Records whether the node or the first database has made the commit decision of a leased run.
+//! Under a session lease, a client begins transactions with preallocated ids and sends no request
+//! for them. Such a run has no request to take a fingerprint of, so that field of the record names
+//! the decider. The code for leases writes it, and the timeline shows it.
 
 use handfast_core::transaction::{Case, Decision};
 
@@ -8,6 +11,7 @@ const BY_DATABASE: &str = "leased-database";
 /// Aborts have this one, and so have the commits that version 0.4 has recorded.
 const UNSPECIFIED: &str = "leased";
 
+/// Whose commit was the decision of a leased run.
 #[derive(Clone, Copy)]
 pub(crate) enum Decider {
     Node,

@@ -1,4 +1,7 @@
-//! The values for a call: the plan, and the outputs of earlier branches.
+//! Fills in the templates of a branch's calls and SQL just before they are sent. Templates can use
+//! the run's input and the outputs of earlier branches, which exist only at run time. A `Filling`
+//! is a copy of these values and of the plan, so that a call can be built away from the partition's
+//! thread. `execution` makes one for each attempt, and dry runs and `saga test` use it too.
 
 mod fallbacks;
 mod later_calls;
@@ -65,7 +68,7 @@ pub struct Filling {
     /// The item that is called, if the branch has a list.
     item: Option<ItemIndex>,
     attempt: u32,
-    /// The least wait after this try, if it fails.
+    /// The least wait after this attempt, if it fails.
     least_wait_ms: u32,
     is_early: bool,
     is_repeated: bool,
@@ -78,8 +81,8 @@ fn cannot_abort(known: &Known) -> bool {
     known.decision.is_some() || point.is_some_and(is_done) && known.is_past_no_return()
 }
 
-/// The log has nothing of a list of outputs that is too long. It must not pass for null, as the
-/// output of a skipped branch is.
+/// Marks the outputs of `for_each` branches that were too long for the log. They must not pass for
+/// null, which is the output of a skipped branch.
 fn mark_too_long_lists(outputs: &mut Vec<(Index, Proof)>, known: &Known, plan: &Plan) {
     for (at, _) in plan.terms.rules.iter().filter(|(_, rules)| rules.for_each.is_some()) {
         if known.output(*at).is_none() && items::has_too_long_outputs(known, *at) {
@@ -164,7 +167,7 @@ impl Filling {
         Self { plan: Arc::new(plan), outputs, ..Self::default() }
     }
 
-    /// Adds what only the calls and rules of one branch see, or of one of its items.
+    /// Adds the values that only one branch sees, or only one of its items.
     pub fn at(mut self, known: Option<&Known>, branch: Index, item: Option<Item>) -> Self {
         let Some(known) = known else { return self };
         let step = &known.branches[usize::from(branch)];
@@ -186,7 +189,7 @@ impl Filling {
         Strictness::among(&self.outputs)
     }
 
-    /// Whether an earlier try of this call may have arrived, and has had no final answer.
+    /// Whether an earlier attempt of this call may have arrived, and has had no final answer.
     pub(crate) fn is_repeated(&self) -> bool {
         self.is_repeated
     }
@@ -231,8 +234,9 @@ impl Filling {
         template::text(text, &self.plan.terms.input, &self.outputs).map_err(missing_output)
     }
 
-    /// The header that says how much later an undo may come, because the run waits. A barrier that
-    /// had forgotten the step by then would undo nothing.
+    /// The header that tells a service how much later an undo may come, because the run waits. A
+    /// barrier (the service's deduplication table) that had forgotten the step by then would undo
+    /// nothing.
     pub(crate) fn keep_header(
         &self,
         verb: Verb,
@@ -285,6 +289,7 @@ impl Filling {
         is_function_of(self.template(verb, branch)?, saga).then_some(saga)
     }
 
+    /// The call as the plan has it, with its templates not yet filled in.
     pub(crate) fn template(&self, verb: Verb, branch: Index) -> Option<&plan::Call> {
         match verb {
             Verb::Do if self.is_polled(branch) => Some(&self.calls(branch)?.poll.as_ref()?.call),
@@ -394,7 +399,7 @@ impl Filling {
         Ok(sql)
     }
 
-    /// One try of a SQL step or delivery. `epoch` is that of this start of the node.
+    /// One attempt of a SQL step or delivery. `epoch` is that of this start of the node.
     pub(crate) fn sql_step(
         &self,
         branch: Branch,
@@ -405,15 +410,16 @@ impl Filling {
         let BranchId { run, index, .. } = branch.id;
         // From the point of no return on, a step that is refused in a repeat is tried again.
         let point = self.plan.no_return();
-        let is_last_word =
+        let precedes_no_return =
             point.is_none_or(|at| at != index && self.plan.followers(at).all(|it| it != index));
         let is_repeated = self.is_repeated || run.epoch < epoch;
         let mut step = SqlStep::new(branch, verb, sql, within);
-        step.refusal_is_final = verb == Verb::Do && is_repeated && is_last_word;
+        step.refusal_is_final = verb == Verb::Do && is_repeated && precedes_no_return;
         (step.is_known_done, step.item) = (verb == Verb::Undo && self.is_known_done, self.item);
         step
     }
 
+    /// One attempt of a filled call to a service. `epoch` is that of this start of the node.
     pub fn service_call(
         &self,
         gid: &str,

@@ -1,4 +1,8 @@
-//! Calls of functions in workers: `RUN /SAGA/VERSION/STEP`.
+//! Recognises the calls that run a saga's function in a *worker*, which is a process of the user
+//! that polls the node for work. The plan stores such a call like an HTTP request, as `RUN
+//! /SAGA/VERSION/STEP`, so the state machine needs no special case for it. The checks, `execution`
+//! and the views use these helpers where functions do differ, such as to leave the stack of an
+//! exception out of a list.
 
 use std::sync::Arc;
 
@@ -92,12 +96,12 @@ pub(crate) fn without_stack<'a>(known: &Known, at: Index, answer: &'a str) -> &'
     if is_in_workers(known, at) { first_line(answer) } else { answer }
 }
 
-/// The same for a text that may quote the answer of one of these branches.
+/// Removes the stack from a text that may quote the answer of one of these branches.
 pub fn quote_without_stack<'a>(branches: &[wire::BranchView], text: &'a str) -> &'a str {
     if branches.iter().any(functions::is_function) { first_line(text) } else { text }
 }
 
-/// Of an exception: its type and the beginning of its message.
+/// The first line of an exception has its type and the beginning of its message.
 pub(crate) fn first_line(text: &str) -> &str {
     text.lines().next().unwrap_or_default()
 }

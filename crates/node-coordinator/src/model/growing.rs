@@ -1,4 +1,7 @@
-//! A table that is read for each branch, and grows only when a reload adds resources.
+//! A value that is read without a lock, and replaced only when a reload of the settings adds
+//! resources. The coordinator reads its tables of resources for every branch, where a lock or a
+//! reference count would be contended. So each change makes a new copy, and the old copies are kept
+//! for their readers. That is why the number of changes is limited.
 
 use std::{
     ops::Deref,
@@ -13,7 +16,7 @@ use parking_lot::Mutex;
 /// How often a table can grow, after it was filled at the start.
 pub(crate) const GROWTHS_MAX: usize = 1_000;
 
-/// Stands for its newest version. All versions are kept, so a reader takes no lock, writes no
+/// Dereferences to its newest version. All versions are kept, so a reader takes no lock, writes no
 /// shared counter, and may keep its reference.
 pub(crate) struct Growing<T> {
     versions: Box<[OnceLock<Box<T>>]>,
@@ -36,7 +39,7 @@ impl<T> Growing<T> {
     where
         T: Clone,
     {
-        let _one = self.writing.lock();
+        let _writing = self.writing.lock();
         let mut next = T::clone(self);
         change(&mut next);
         let at = self.newest.load(Ordering::Acquire) + 1;

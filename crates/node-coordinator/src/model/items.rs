@@ -1,4 +1,7 @@
-//! The list of a branch with `for_each`, and the values of its items.
+//! Evaluates the list of a branch with `for_each`, which makes its calls once for each *item*. All
+//! items are checked against the calls first, so that the last one does not turn out to be
+//! impossible after the others are done. The checks of a request call this module if the list comes
+//! from the input, and `Filling` calls it when the branch's turn comes.
 
 use std::sync::Arc;
 

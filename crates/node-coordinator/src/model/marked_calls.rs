@@ -1,4 +1,8 @@
-//! Calls of a saga's functions, whose responses count only with the mark of their SDK.
+//! Makes sure that the response to a saga's function comes from the SDK that ran it. The SDK
+//! *marks* its responses with the header `Handfast-Answer`. A response without this mark may come
+//! from a proxy or another route, so it must be retried, and count neither as done nor as refused.
+//! The stored sagas add this requirement to a run's plan as a rule for responses, and edits keep
+//! it.
 
 use handfast_core::{
     plan::{Call, Responses},
@@ -8,9 +12,9 @@ use handfast_core::{
 
 use super::requests::Begin;
 
-/// The rule in `retry` that says so. As a rule it needs no field in the log, and a node of an
-/// earlier release that takes the run over evaluates it, with nearly the same result. This release
-/// checks the mark as it receives the response, and leaves the rule out.
+/// The rule in `retry` that requires the mark. As a rule it needs no field in the log, and a node
+/// of an earlier release that takes the run over evaluates it, with nearly the same result. This
+/// release checks the mark as it receives the response, and leaves the rule out.
 pub(super) const UNMARKED: &str = "status > 0 && !('handfast-answer' in headers)";
 
 /// The path of a function, `PREFIX/SAGA/VERSION/STEP`, without its step.
@@ -60,7 +64,7 @@ pub(super) fn is_function_of(call: &Call, saga: &str) -> bool {
     is_function_path(&call.path, saga)
 }
 
-/// The same for the path of a call, which may follow its method.
+/// Whether a path, which may follow its method, is that of a function of this saga.
 pub(super) fn is_function_path(path: &str, saga: &str) -> bool {
     FunctionPath::parse(path).is_some_and(|it| saga.rsplit_once('@') == Some((it.saga, it.version)))
 }

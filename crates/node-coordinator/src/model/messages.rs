@@ -1,4 +1,7 @@
-//! The calls of a plan that are messages, and whether they will be sent.
+//! Finds the messages in a plan, and checks a step's new output against the later branches that use
+//! it. Deliveries and the steps after the point of no return run when the transaction can no longer
+//! abort, so a value that they cannot send would leave them stuck. `execution` therefore checks
+//! each such output with `NewOutput` as soon as it arrives.
 
 use handfast_core::{
     plan::{Call, Kind, Plan, Planned},
@@ -38,10 +41,11 @@ pub(crate) fn is_keyless(planned: &Planned) -> bool {
 
 /// The branches that must be checked with this one's output, because their turn comes too late to
 /// abort: starts, deliveries that publish it, and the calls in which it may change its meaning.
-fn users(plan: &Plan, branch: Index) -> impl Iterator<Item = Index> {
+fn late_users(plan: &Plan, branch: Index) -> impl Iterator<Item = Index> {
     let users = (0..).zip(&plan.branches).filter(move |(_, it)| it.uses.contains(&branch));
     users.filter_map(move |(at, planned)| {
-        let (is_delivery, rules) = (planned.kind == Kind::Deliver, plan.rules(at));
+        let is_delivery = planned.kind == Kind::Deliver;
+        let rules = plan.rules(at);
         let follows = |point| plan.followers(point).any(|it| it == at);
         let is_late = is_delivery || plan.no_return().is_some_and(follows);
         let only_if = rules.and_then(|rules| rules.only_if.as_deref());
@@ -57,7 +61,7 @@ fn users(plan: &Plan, branch: Index) -> impl Iterator<Item = Index> {
 }
 
 pub(crate) fn is_output_checked(plan: &Plan, branch: Index) -> bool {
-    users(plan, branch).next().is_some()
+    late_users(plan, branch).next().is_some()
 }
 
 /// An output that has just come, with the others that exist.
@@ -93,20 +97,23 @@ impl<'a> NewOutput<'a> {
             let planned = &self.plan.branches[usize::from(*at)];
             start_of(&planned.work).is_some() && planned.uses.iter().all(is_known)
         };
-        users(self.plan, self.branch).filter(is_complete).collect()
+        late_users(self.plan, self.branch).filter(is_complete).collect()
     }
 
-    /// Checks that the output keeps its meaning in its [`users`]. Returns those that publish it,
-    /// whose messages are still to be checked.
+    /// Checks that the output keeps its meaning in the branches that use it too late to abort.
+    /// Returns those that publish it, whose messages are still to be checked.
     pub fn check_users(
         &self,
         content_type_of: impl Fn(&str) -> Option<String>,
     ) -> Result<Vec<(Index, &'a Planned)>, Problem> {
-        let (known, plan, branch, values) = (self.known, self.plan, self.branch, self.values());
+        let known = self.known;
+        let plan = self.plan;
+        let branch = self.branch;
+        let values = self.values();
         let mut messages = Vec::new();
-        for at in users(plan, branch) {
-            let (user, planned) =
-                (&known.branches[usize::from(at)], &plan.branches[usize::from(at)]);
+        for at in late_users(plan, branch) {
+            let user = &known.branches[usize::from(at)];
+            let planned = &plan.branches[usize::from(at)];
             // An output that is still to come may change the value of a condition.
             let is_settled = plan.rules(at).and_then(own_condition).is_none()
                 || planned.uses.iter().all(|used| *used == branch || known.output(*used).is_some());

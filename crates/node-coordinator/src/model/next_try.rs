@@ -1,7 +1,10 @@
-//! Whether another try may follow an aborted run that a subscription or a flow has begun.
+//! Decides whether an aborted run that a subscription or a flow has begun is repeated as another
+//! *try* (a new transaction, such as `GID:try2`). A passing failure is tried again, but a business
+//! refusal is final.
 //!
-//! The code that begins the tries and the check of a delivery with `when: aborted` must agree on
-//! this, or the delivery would be lost, or be followed by a commit.
+//! A delivery with `when: aborted` announces the failure, so only the last try may send it. The
+//! code that begins the tries and the check of that delivery both use this module. If they
+//! disagreed, the delivery would be lost, or be followed by a commit.
 
 pub mod restart;
 
@@ -57,7 +60,7 @@ impl TryStarter {
 }
 
 /// The codes with which an SDK refuses a call whose values do not fit its function.
-const MISFITS: [&str; 2] = ["bad_input", "missing_output"];
+const BAD_ARGUMENT_CODES: [&str; 2] = ["bad_input", "missing_output"];
 
 /// Marks the deliveries with `when: aborted` of a run that another try may follow.
 pub fn leave_to_last_try(begin: &mut Begin, starter: TryStarter) {
@@ -102,8 +105,8 @@ pub fn is_permanent(reason: &AbortReason) -> bool {
     !reason.retryable || quotes_unmatched_2xx(&reason.message)
 }
 
-/// The reason of an abort that is not the saga's answer: it may pass, or the saga could not use its
-/// values.
+/// The reason of an abort, unless that is the saga's own answer, such as a refusal. So either the
+/// fault may pass, or the saga could not use its values.
 pub fn failure(run: &wire::Transaction) -> Option<&AbortReason> {
     let reason = run.reason.as_ref().filter(|_| !has_waited(run))?;
     let is_invalid = codes::find(&reason.code).is_some_and(|code| code.status == 422);
@@ -136,6 +139,7 @@ fn has_mark(only_if: &str) -> bool {
     TryStarter::of_condition(only_if).is_some()
 }
 
+/// Whether the run has received a signal, which another try would not get again.
 pub fn has_taken_signal(run: &wire::Transaction) -> bool {
     run.timeline.iter().any(|entry| entry.what == SIGNAL)
 }
@@ -159,8 +163,8 @@ fn lacks_values(run: &wire::Transaction, reason: &AbortReason) -> bool {
     let branch = run.branches.iter().find(|it| Some(&it.name) == reason.branch.as_ref());
     if code == codes::SERVICE_REFUSED.name {
         let own_code = reason.body.as_ref().and_then(|body| body["code"].as_str());
-        own_code.is_some_and(|code| MISFITS.contains(&code))
-            && branch.is_some_and(|branch| is_in_code(run, branch))
+        own_code.is_some_and(|code| BAD_ARGUMENT_CODES.contains(&code))
+            && branch.is_some_and(|branch| is_saga_function(run, branch))
     } else if code == codes::CONDITION_FAILED.name {
         // A shard or a read of events refuses with the same code, for business reasons.
         branch.is_some_and(|branch| branch.state != BranchState::Refused)
@@ -173,7 +177,7 @@ fn lacks_values(run: &wire::Transaction, reason: &AbortReason) -> bool {
 }
 
 /// Whether a branch is a function, in a worker or on a route.
-fn is_in_code(run: &wire::Transaction, branch: &BranchView) -> bool {
+fn is_saga_function(run: &wire::Transaction, branch: &BranchView) -> bool {
     let is_on_route =
         |saga: &String| branch.calls.iter().any(|it| is_function_path(&it.call, saga));
     is_function(branch) || run.saga.as_ref().is_some_and(is_on_route)

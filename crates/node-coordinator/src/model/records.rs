@@ -1,4 +1,7 @@
-//! Reads run ids and records.
+//! Rebuilds the state of a transaction from its records in the log, and parses run ids. A
+//! transaction that has ended or sleeps is not in memory, so recovery and restarts read it this
+//! way. A record that cannot be read gives no state at all, since a part of the records could show
+//! a wrong outcome.
 
 use handfast_core::{
     id::RunId,
@@ -7,7 +10,8 @@ use handfast_core::{
 };
 use handfast_log::Entry;
 
-/// The first run id of the transaction that has this run.
+/// The id of the first run of the same transaction. A transaction reserves a range of ids, because
+/// it may run again after a conflict.
 pub(crate) fn first_run_id(run: RunId) -> RunId {
     RunId { number: run.number - run.number % RunId::RESERVED, ..run }
 }

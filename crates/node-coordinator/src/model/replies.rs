@@ -1,4 +1,7 @@
-//! What the reply of a service means to the machine, and the refusals that the node itself makes.
+//! Converts the reply of a service into an input for the transaction's state machine. It also
+//! builds the replies and refusals for calls that the node cannot make, for example because a value
+//! is missing. `execution`, dry runs and `saga test` share these functions, so that all three drive
+//! the machine alike.
 
 use handfast_core::{
     id::RunId,
@@ -69,12 +72,13 @@ pub(crate) fn missing_output(message: String) -> Refusal {
     Refusal { code: "missing_output".into(), message, cause: Cause::Request }
 }
 
-/// The vote of a branch whose participant is not asked. It holds nothing, unless an application
-/// works on it.
+/// The vote of a branch whose participant is not asked. The participant holds nothing, unless the
+/// branch is a session in which an application works.
 pub(crate) fn unasked(work: &Work, why: Refusal) -> Vote {
     if work.is_session() { Vote::Lost(why) } else { Vote::No(why) }
 }
 
+/// A refusal whose cause may pass, so that the caller may try again.
 pub fn refusal(code: &str, message: &str) -> Refusal {
     Refusal { code: code.into(), message: message.into(), cause: Cause::Passing }
 }

@@ -1,4 +1,6 @@
-//! Requests to a node, and how it refuses them.
+//! The requests that the coordinator takes after they are checked, and the reasons for which it
+//! rejects them. `checks` produces a [`Begin`], and `api` runs it. A [`Rejected`] promises that
+//! nothing has happened, and this file maps each one to an error code of the API.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,7 +28,7 @@ pub struct Begin {
     pub terms: Option<Terms>,
     /// All branches must vote within this time.
     pub timeout_ms: u64,
-    /// When to answer.
+    /// Whether the caller gets its response at the decision, or when that is applied.
     pub ack: wire::AckWhen,
     /// Whether to wait for `commit` after the votes.
     pub hold: bool,
@@ -58,7 +60,7 @@ pub struct Present {
     pub gid: String,
     /// Its branches. Each has its output in `proof`.
     pub branches: Vec<KnownBranch>,
-    /// What they do, in the same order.
+    /// The plan, whose branches are in the same order.
     pub plan: Arc<Plan>,
     /// Whether commit or abort is decided. No branch has a new output after that.
     pub is_decided: bool,
@@ -120,7 +122,7 @@ pub enum Rejected {
     /// The transaction has no such branch.
     #[error("no such branch")]
     NoSuchBranch,
-    /// Not configured.
+    /// No resource of this name is configured.
     #[error("no such resource: {0}")]
     NoSuchResource(String),
     /// A participant, or the acceptors that are needed besides, cannot decide in this way.

@@ -1,5 +1,8 @@
-//! What the response of a service means: by the rules of its call, then by those of its resource,
-//! and otherwise as usual.
+//! Decides what a service's HTTP response means: done, refused, in progress, or to be retried.
+//! Services differ, and some report a declined card with 200, so users can write rules. The rules
+//! of the call come first, then those of its resource, and otherwise the status has its usual
+//! meaning. `execution` and `saga test` call `Received::interpret`, and give the result to the
+//! state machine.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +28,7 @@ use super::{
 pub struct Interpreted {
     /// `None` if the service has accepted the call, and replies later.
     pub reply: Option<Reply>,
-    /// What is to be recorded before that.
+    /// The parts of the response that are recorded before the reply.
     pub record: Option<Box<Response>>,
 }
 
@@ -94,7 +97,8 @@ impl rules::Response for AmountsAsTexts<'_> {
     }
 }
 
-/// The rules of all four lists, without the rule that stands for the mark.
+/// The rules of all four lists, without the rule that requires the SDK's mark (see
+/// `marked_calls.rs`).
 pub(crate) fn rules_of(all: &Responses) -> Vec<Rule<'_>> {
     let lists = [&all.in_progress, &all.retry, &all.refused, &all.done].map(Vec::as_slice);
     let mut rules = rules_in(lists);
@@ -174,11 +178,12 @@ impl<'a> CallRules<'a> {
 }
 
 impl Received<'_> {
-    /// `of_resource` are the rules of the branch's resource. `may_reply_later`: 202 is no result,
-    /// and the service is not called again.
+    /// Decides what the response means. `of_resource` are the rules of the branch's resource. With
+    /// `may_reply_later`, 202 is no result, and the service is not called again.
     pub fn interpret(&self, of_resource: &Responses, may_reply_later: bool) -> Interpreted {
         let Self { response, branch, filling } = *self;
-        let (verb, status) = (response.verb(), response.status());
+        let verb = response.verb();
+        let status = response.status();
         let calls = filling.calls(branch).filter(|_| verb == Verb::Do);
         let poll = calls.and_then(|calls| calls.poll.as_deref());
         let is_poll = poll.is_some() && filling.is_polled(branch);
@@ -196,14 +201,14 @@ impl Received<'_> {
                 FirstResponse::Other(found) => (found, false),
             };
         }
-        let usual = || if is_poll { self.unmatched_poll() } else { self.usual() };
+        let usual = || if is_poll { self.unmatched_poll() } else { self.reply_without_rule() };
         // An error such as 401 lacks the fields of a result. It needs an operator, and not retries.
         found.take_if(|it| matches!(it, Match::Failed(..)) && matches!(usual(), Reply::Broken(_)));
         let mut reply = match &found {
             None if is_accepted && may_reply_later => None,
             None if is_accepted => Some(response.as_in_progress()),
             None => Some(usual()),
-            Some(found) => Some(self.by_rule(found)),
+            Some(found) => Some(self.reply_by_rule(found)),
         };
         let mut begins_polling = false;
         match (poll, &mut reply) {
@@ -243,11 +248,13 @@ impl Received<'_> {
         CallRules::of(filling, (verb, branch), Some(of_resource))
     }
 
-    fn by_rule(&self, found: &Match<'_>) -> Reply {
+    fn reply_by_rule(&self, found: &Match<'_>) -> Reply {
         let unknown = |why: String| match self.response.retry_after_ms() {
             None => Reply::Unknown(self.described(&why)),
             Some(after_ms) => {
-                let (detail, may_be_done, is_worked_on) = (self.described(&why), true, false);
+                let detail = self.described(&why);
+                let may_be_done = true;
+                let is_worked_on = false;
                 Reply::RetryAfter(RetryAfter { detail, after_ms, may_be_done, is_worked_on })
             }
         };
@@ -275,10 +282,12 @@ impl Received<'_> {
         !matches!(found, Some(Match::Failed(..)))
     }
 
-    /// Without a rule, 202 may as well mean "accepted". Then each repetition is another mail, so
-    /// the waits grow, and an operator gets to see it.
-    fn usual(&self) -> Reply {
-        let (reply, verb) = (self.response.usual_reply(), self.response.verb());
+    /// The usual meaning of the status. Without a rule, 202 may as well mean "accepted". Then each
+    /// repetition has another effect, such as another mail, so the waits grow, and an operator gets
+    /// to see it.
+    fn reply_without_rule(&self) -> Reply {
+        let reply = self.response.usual_reply();
+        let verb = self.response.verb();
         let Reply::InProgress(after_ms) = reply else { return reply };
         let has_time_limit = matches!(verb, Verb::Do | Verb::Try)
             && self.response.retry_after_ms().is_some()

@@ -1,6 +1,9 @@
-//! Deliveries that start a saga, and the terms that are fixed when they are added.
+//! Reads and writes *starts*: deliveries with which one transaction starts a saga. A start may be
+//! delivered long after it was added, so its *terms*, such as the saga's version and the token's
+//! scope, are fixed when it is added. The API writes the terms, and the resource `sagas` reads them
+//! at the delivery.
 //!
-//! These terms are a header of the planned call, so the log needs no field for them. A request can
+//! The terms are a header of the planned call, so the log needs no field for them. A request can
 //! give a start no header of its own choice, and no view shows its headers.
 
 use std::collections::BTreeMap;
@@ -35,7 +38,7 @@ const TERMS: &str = "start-terms";
 /// The header with the prefix of the route whose responses the caller's SDK marks.
 pub(super) const MARKED_ROUTE: &str = "start-route";
 
-/// What is fixed when a start is added, so that a later deployment changes nothing.
+/// The values that are fixed when a start is added, so that a later deployment changes nothing.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct StartTerms {
@@ -44,7 +47,7 @@ pub struct StartTerms {
     pub is_older: bool,
     /// The length of the chain of starts that ends with this one.
     pub depth: u32,
-    /// That of the token that has added the start.
+    /// The scope of the token that has added the start.
     pub scope: Scope,
 }
 

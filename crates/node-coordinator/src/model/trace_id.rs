@@ -1,4 +1,7 @@
-//! The trace of a transaction: its caller's, or one that is made for it.
+//! Gives a transaction a trace id (W3C Trace Context) if its caller sent none. All calls of the
+//! transaction then appear in one trace. The id is a hash of values that the log has anyway, so it
+//! needs no record and survives a restart. Calls to services, the node's own spans and the API's
+//! views all derive it here.
 
 use std::hash::{DefaultHasher, Hasher};
 

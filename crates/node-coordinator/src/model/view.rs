@@ -1,4 +1,8 @@
-//! Converts the states and records of machines into the types of the API.
+//! Converts the state of a transaction's machine into the types of the API. The core and the API
+//! have separate types, so that a change of the core cannot change the wire format. This file
+//! builds the view of a whole transaction from its recorded state (`Known`) and its state in memory
+//! (`Live`), and the submodules add branches, timeline and details. The handlers in `api` call it
+//! for their responses.
 
 mod branch;
 pub(crate) mod details;
@@ -148,19 +152,20 @@ pub(crate) fn answered(
     }
 }
 
+/// The reason of an abort, as the API shows it.
 pub fn abort_reason(reason: &Reason) -> wire::AbortReason {
     wire::AbortReason {
         branch: reason.branch.clone(),
         code: reason.refusal.code.clone(),
         message: message(reason),
         cure: None,
-        body: service_said(reason),
+        body: refusal_body(reason),
         retryable: reason.refusal.cause.retryable(),
     }
 }
 
 /// The answer of a service that refused, if there was one.
-fn service_said(reason: &Reason) -> Option<serde_json::Value> {
+fn refusal_body(reason: &Reason) -> Option<serde_json::Value> {
     let refused = reason.refusal.code == SERVICE_REFUSED;
     serde_json::from_str(Some(&reason.refusal.message).filter(|_| refused)?).ok()
 }
@@ -337,6 +342,7 @@ pub(crate) fn result_set(rows: Rows) -> wire::ResultSet {
     wire::ResultSet { columns: rows.columns, rows: rows.rows.into_iter().map(values).collect() }
 }
 
+/// A SQL parameter or a column's value, as JSON in the API.
 pub fn value(param: Param) -> serde_json::Value {
     match param {
         Param::Null => serde_json::Value::Null,
@@ -349,7 +355,7 @@ pub fn value(param: Param) -> serde_json::Value {
     }
 }
 
-/// A transaction that waits, for its view.
+/// A transaction that waits in the admission queue, as far as its view needs it.
 pub(crate) struct QueuedTransaction {
     /// The name and the resource of each branch, if it has no run yet.
     pub(crate) branches: Vec<(String, String)>,

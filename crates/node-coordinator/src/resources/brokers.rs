@@ -1,7 +1,8 @@
-//! Brokers as resources: a call is a message that is published.
-//!
-//! The broker's acknowledgement ends a delivery. For a command it is what 202 is at a service: the
-//! result comes later, as a [reply](read_reply).
+//! Lets a message broker (Kafka, RabbitMQ or NATS) take part in transactions. `Publisher`
+//! implements `Participant` by publishing each call as a message, so `execution` can treat a broker
+//! like a service. The broker's acknowledgement ends a delivery. For a *command* (a saga's step) it
+//! only means "accepted", as 202 does at a service, and the result comes later as a
+//! [reply](read_reply).
 
 mod destinations;
 mod message;
@@ -41,7 +42,7 @@ pub(crate) struct Publisher {
     pub(crate) broker: Arc<dyn Broker>,
     /// Where the receivers of commands send their replies.
     pub(crate) replies: Option<String>,
-    /// Why the node cannot read them.
+    /// Why the node cannot read the replies, if it cannot.
     pub(crate) replies_fault: Mutex<Option<String>>,
     destinations: Destinations,
     /// The destinations that settings and stored sagas name.
@@ -58,12 +59,13 @@ pub fn check_broker(settings: Settings) -> Result<(), String> {
 }
 
 impl Publisher {
-    /// Does not connect yet.
+    /// Opens the broker's client, which does not connect yet.
     ///
     /// # Errors
     /// What is wrong with the settings, without secrets.
     pub(crate) fn open(settings: Settings, replies: Option<String>) -> Result<Self, String> {
-        let (name, within) = (settings.name.clone(), settings.connect_timeout);
+        let name = settings.name.clone();
+        let within = settings.connect_timeout;
         Ok(Self {
             broker: Resource::open_broker(settings)
                 .map_err(|why| format!("resource `{name}`: {why}"))?,
@@ -89,7 +91,8 @@ impl Publisher {
 
     /// Returns when the broker has acknowledged the message. The error is the call's answer.
     async fn publish(&self, call: ServiceCall, later: Option<LaterReply>) -> Result<(), Reply> {
-        let (verb, within) = (call.verb, call.within);
+        let verb = call.verb;
+        let within = call.within;
         // The resource may have been of another kind, or had `replies`, when the run began.
         if call.call.method != PUBLISH {
             return Err(Reply::Broken(ONLY_MESSAGES.into()));

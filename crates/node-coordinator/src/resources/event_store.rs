@@ -1,4 +1,7 @@
-//! The event store among the resources: the owner's own, and a share's way to it.
+//! Makes the node's event store the built-in resource `events`, so that a transaction can append
+//! events atomically with its other branches. In a spread cluster only the *owner* (leader) has the
+//! event store, and the *shares* (the partitions that run transactions) reach it by remote calls.
+//! This file creates the resource for both cases, and serves those calls at the owner.
 
 use std::{sync::Arc, time::Duration};
 
@@ -38,7 +41,7 @@ impl NewResource {
 }
 
 impl Resources {
-    /// Carries out a change for a share.
+    /// At the owner: carries out a change of the event store that a share has sent.
     pub(crate) async fn change_events(
         &self,
         change: ChangeEvents,
@@ -49,7 +52,7 @@ impl Resources {
         change.at((events, &resource.participant)).await
     }
 
-    /// Answers a share's question.
+    /// At the owner: answers a share's query to the event store.
     pub(crate) async fn ask_events(
         &self,
         question: AskEvents,

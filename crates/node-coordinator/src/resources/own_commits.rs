@@ -1,7 +1,8 @@
-//! Sessions that their application commits itself, after the node's decision.
-//!
-//! The node only waits for their marks, and asks each database for many at once. If a mark does not
-//! come soon, the node commits the branch as it does any other.
+//! Waits for session branches that the application commits in its own connection, after the node's
+//! decision. The node then only needs proof, which is the branch's *mark* (a row that commits with
+//! it), and asks each database for many marks at once. If a mark does not appear soon, the node
+//! commits the branch as it does any other, so an application that dies leaves nothing prepared.
+//! The API notes which sessions to expect, and `execution` waits for them.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -18,25 +19,25 @@ use tokio::{
 
 use super::{Resource, Resources};
 
-/// Time between two questions to a database.
-const ASK_EVERY: Duration = Duration::from_millis(20);
-/// How long an application has for its commit. A cut waits twice as long.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// Time between two queries for the marks at a database.
+const POLL_EVERY: Duration = Duration::from_millis(20);
+/// How long an application has for its commit. A cut (consistent snapshot) waits twice as long.
+const COMMIT_WITHIN: Duration = Duration::from_millis(500);
 /// A note about a transaction that never ends here is dropped after this time.
 const NOTE_LASTS: Duration = Duration::from_secs(3_600);
 
 #[derive(Default)]
 pub(crate) struct OwnCommits {
-    /// By gid.
+    /// The sessions that their application will commit, by gid.
     expected: Mutex<HashMap<Arc<str>, ExpectedSessions>>,
-    /// By resource. One that is here has a task that asks it.
+    /// The awaited marks, by resource. Each resource in this map has a task that polls it.
     awaited: Mutex<HashMap<String, Vec<AwaitedMark>>>,
     hurry: Notify,
     /// Starts the commits that were gathered, also if their task does not wait yet.
     needed: Notify,
 }
 
-/// Their names, and since when they are noted.
+/// The names of a transaction's sessions, and when they were noted.
 type ExpectedSessions = (Vec<String>, Instant);
 
 struct AwaitedMark {
@@ -61,7 +62,7 @@ impl OwnCommits {
         self.expected.lock().get(gid).is_some_and(|(names, _)| names.iter().any(|it| it == name))
     }
 
-    /// The transaction has ended.
+    /// Drops the note about a transaction that has ended.
     pub(crate) fn forget(&self, gid: &str) {
         self.expected.lock().remove(gid);
     }
@@ -82,7 +83,7 @@ impl OwnCommits {
         is_expected
     }
 
-    /// A cut or a caller waits for marks.
+    /// Looks for all marks now, because a snapshot or a caller waits for them.
     pub(crate) fn hurry_all(&self) {
         self.needed.notify_one();
         self.hurry.notify_waiters();
@@ -114,17 +115,18 @@ impl Resources {
                 marks.push(mark);
             } else {
                 awaited.insert(resource.name.clone(), vec![mark]);
-                self.role.tasks().spawn(ask_for_marks(Arc::clone(self), Arc::clone(resource)));
+                self.role.tasks().spawn(poll_marks(Arc::clone(self), Arc::clone(resource)));
             }
         }
         is_found.await.is_ok()
     }
 }
 
-async fn ask_for_marks(resources: Arc<Resources>, resource: Arc<Resource>) {
-    let (own, mut marks) = (&resources.own_commits, Vec::new());
+async fn poll_marks(resources: Arc<Resources>, resource: Arc<Resource>) {
+    let own = &resources.own_commits;
+    let mut marks = Vec::new();
     loop {
-        let _ = timeout(ASK_EVERY, own.hurry.notified()).await;
+        let _ = timeout(POLL_EVERY, own.hurry.notified()).await;
         {
             let mut awaited = own.awaited.lock();
             marks.append(awaited.entry(resource.name.clone()).or_default());
@@ -133,22 +135,23 @@ async fn ask_for_marks(resources: Arc<Resources>, resource: Arc<Resource>) {
                 return;
             }
         }
-        // Before the question: an application takes a commit back after it has tried it.
-        let is_patient = |mark: &AwaitedMark| {
-            mark.since.elapsed() < PATIENCE && own.expected.lock().contains_key(&mark.gid)
+        // This is read before the query, because an application hands a commit back to the node
+        // only after it has tried it.
+        let may_wait = |mark: &AwaitedMark| {
+            mark.since.elapsed() < COMMIT_WITHIN && own.expected.lock().contains_key(&mark.gid)
         };
-        let patience: Vec<bool> = marks.iter().map(is_patient).collect();
+        let may_wait_each: Vec<bool> = marks.iter().map(may_wait).collect();
         let ids = marks.iter().map(|mark| mark.id.clone()).collect();
         let committed = match resource.participant.leasing() {
             Some(leasing) => leasing.committed(ids).await.unwrap_or_default(),
             None => Vec::new(),
         };
         let committed: HashSet<BranchId> = committed.into_iter().collect();
-        for (mark, is_patient) in std::mem::take(&mut marks).into_iter().zip(patience) {
+        for (mark, may_wait) in std::mem::take(&mut marks).into_iter().zip(may_wait_each) {
             if committed.contains(&mark.id) {
                 // Its call may have been stopped.
                 let _ = mark.found.send(());
-            } else if is_patient {
+            } else if may_wait {
                 marks.push(mark);
             }
         }

@@ -1,10 +1,10 @@
-//! Spreads the calls to a service over time: by its stated rate, and more slowly after a 429.
+//! Limits the rate of calls to a service, so that a backlog or a burst of runs does not overload
+//! it. `execution` waits for its turn here before each call, and reports the responses.
 //!
-//! If the service has one limit for all calls, they pause after a 429. They go on at a little less
-//! than the rate that the service took just before. If no further 429 comes, the rate soon doubles
-//! repeatedly, until it is no limit.
-//!
-//! Undos and cancels keep only the stated rate: another call's 429 must not delay a refund.
+//! The calls keep to the rate in the resource's settings. If the service has one limit for all
+//! calls, they also pause after a 429, and go on at a little less than the rate that the service
+//! took just before; without a further 429, that rate soon doubles repeatedly, until it is no
+//! limit. Undos and cancels keep only the stated rate: another call's 429 must not delay a refund.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU32, Ordering},
@@ -19,17 +19,18 @@ const SECOND: Duration = Duration::from_secs(1);
 const MARGIN: f64 = 0.98;
 /// The longest pause of all calls. A 429 may concern only one customer.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// The calls a second after a first 429 at least: with little traffic, the past tells nothing.
+/// The lowest rate after a first 429, in calls a second. With little traffic, the past rate tells
+/// nothing.
 const FIRST_RATE_MIN: f64 = 5.0;
 const RATE_MIN: f64 = 0.1;
 /// How long the lowered rate stays, how soon it doubles after that, and when it ends.
-const HOLD: Duration = Duration::from_secs(15);
-const DOUBLING: Duration = Duration::from_secs(2);
+const LOWERED_FOR: Duration = Duration::from_secs(15);
+const DOUBLES_EVERY: Duration = Duration::from_secs(2);
 const SLOWED_FOR: Duration = Duration::from_secs(45);
 /// Timers are coarse, so calls may catch up on this much time.
 const CATCH_UP: Duration = Duration::from_millis(5);
 
-/// The pace of one resource.
+/// The rate limiter of one resource.
 pub(crate) struct Pace {
     /// The stated time between two calls of the whole cluster.
     interval: Option<Duration>,
@@ -43,22 +44,23 @@ pub(crate) struct Pace {
     call_line: tokio::sync::Mutex<()>,
     /// The first calls of both lines take this in turn, so that neither line starves the other.
     leaves_next: tokio::sync::Mutex<()>,
-    state: Mutex<State>,
+    state: Mutex<PaceState>,
 }
 
-struct State {
+struct PaceState {
     /// The earliest time for the next call, by the stated rate.
     next_at: Instant,
     /// The earliest time for the next call that is no undo, by the last 429.
     paused_until: Instant,
-    slowed: Option<Slowed>,
+    slowed: Option<Slowdown>,
     second_began: Instant,
     /// The calls that the service has taken since then, and in the second before.
     taken: [u32; 2],
 }
 
+/// The lowered rate after a 429.
 #[derive(Clone, Copy)]
-struct Slowed {
+struct Slowdown {
     refused_at: Instant,
     resumes_at: Instant,
     /// The calls a second that were too many, if they were limited.
@@ -70,7 +72,7 @@ struct Slowed {
 impl Pace {
     pub(crate) fn new(interval: Option<Duration>, pauses_resource: bool) -> Self {
         let now = Instant::now();
-        let state = Mutex::new(State {
+        let state = Mutex::new(PaceState {
             next_at: now,
             paused_until: now,
             slowed: None,
@@ -121,7 +123,7 @@ impl Pace {
         }
     }
 
-    /// Takes the turn, or says when to ask again.
+    /// Lets a call leave now, or returns the time at which to ask again.
     fn take(&self, now: Instant, is_undo: bool) -> Result<(), Instant> {
         let state = &mut *self.state.lock();
         let due = if is_undo { state.next_at } else { state.next_at.max(state.paused_until) };
@@ -146,7 +148,7 @@ impl Pace {
     }
 
     /// The calls a second now, if they are limited.
-    fn rate(&self, state: &mut State, now: Instant) -> Option<f64> {
+    fn rate(&self, state: &mut PaceState, now: Instant) -> Option<f64> {
         if state.slowed.take_if(|slowed| now > slowed.resumes_at + SLOWED_FOR).is_some() {
             self.is_slowed.store(false, Ordering::Relaxed);
         }
@@ -156,8 +158,8 @@ impl Pace {
                 None => taken.max(FIRST_RATE_MIN),
                 Some(before) => taken.clamp(before * 0.5, before * 0.9).max(RATE_MIN),
             });
-            let growing = now.saturating_duration_since(slowed.resumes_at + HOLD);
-            rate * growing.div_duration_f64(DOUBLING).exp2()
+            let growing = now.saturating_duration_since(slowed.resumes_at + LOWERED_FOR);
+            rate * growing.div_duration_f64(DOUBLES_EVERY).exp2()
         });
         lowered.into_iter().chain(self.stated_rate()).reduce(f64::min)
     }
@@ -187,7 +189,7 @@ impl Pace {
         let usual = if before.is_some() { SECOND / 4 } else { SECOND };
         let resumes_at = now + retry_after.unwrap_or(usual).min(PAUSE_MAX);
         state.paused_until = state.paused_until.max(resumes_at);
-        state.slowed = Some(Slowed { refused_at: now, resumes_at, before, rate: None });
+        state.slowed = Some(Slowdown { refused_at: now, resumes_at, before, rate: None });
         self.is_slowed.store(true, Ordering::Relaxed);
     }
 }

@@ -1,12 +1,14 @@
-//! The state of a resource: its running calls, its health, and what was last found prepared there.
+//! The state of one resource: its participant, its running calls, its health, and what was last
+//! found prepared there. `execution` asks it before each call whether the resource may be used.
 //!
-//! A circuit breaker is part of it. An answer that may mean an unreachable server starts a probe.
-//! If the probe fails, the resource is down: new branches are refused at once, and decisions wait,
+//! It acts as a circuit breaker: an answer that may mean an unreachable server starts a probe, and
+//! if that fails, the resource is *down*. New branches are then refused at once, and decisions wait
 //! until a probe succeeds. So one dead database delays only its own transactions, and costs no
 //! timeouts.
 
 mod claim;
 mod limits;
+mod probe;
 
 use std::{
     sync::{
@@ -19,12 +21,10 @@ use std::{
 use handfast_core::{
     id::BranchId,
     plan::Responses,
-    transaction::Input,
     vote::{Ack, Proof, Reply},
 };
 use handfast_node_features::events::Events;
-use handfast_participants::{Capabilities, InDoubt, Participant, Pending, Unreachable};
-use handfast_runtime::{TURN_MAX, now_ms};
+use handfast_participants::{Capabilities, Participant, Pending, Unreachable};
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::histogram::Histogram;
@@ -41,20 +41,17 @@ use crate::{
 
 /// Most time for one probe or scan.
 const PROBE_WITHIN: Duration = Duration::from_secs(5);
-/// Time between two probes of a resource that is down.
-const PROBE_EVERY: Duration = Duration::from_millis(250);
 
 /// For this long after a collision, transactions with this resource prepare their branches one
 /// after the other. It is longer than the pause between searches for deadlocks, which prolong it.
-const ORDERLY: Duration = Duration::from_secs(2);
+const SEQUENTIAL_PREPARE_FOR: Duration = Duration::from_secs(2);
 /// If a claim was not renewed for this long, another node may soon get it.
 const STALE_AFTER: Duration = Duration::from_secs(12);
-/// A scan does not renew a claim that is younger than this.
-const CLAIM_FRESH: Duration = Duration::from_secs(1);
 
 pub struct Resource {
     pub(crate) name: String,
-    /// It stays when others are added. `None` if there are too many.
+    /// Its number, which stays the same when other resources are added. `None` if there are too
+    /// many.
     pub(crate) index: Option<ResourceIndex>,
     pub(crate) participant: Arc<dyn Participant>,
     /// What its participant can do.
@@ -63,9 +60,9 @@ pub struct Resource {
     pub(crate) may_decide: bool,
     /// `true`, which `may_decide` implies, turns leases on for its tokens. `false` leaves it out.
     pub(crate) session_leases: Option<bool>,
-    /// What takes its messages, if it is a broker or the event store.
+    /// The receiver of its messages, if it is a broker or the event store.
     pub(crate) receiver: Option<MessageReceiver>,
-    /// Who takes its calls, if it is a resource of workers.
+    /// The workers that take its calls, if it is a resource of workers.
     #[doc(hidden)]
     pub workers: Option<Arc<Workers>>,
     pub(super) starts: Option<Arc<Starts>>,
@@ -96,11 +93,11 @@ pub struct Resource {
     runs: Arc<Runs>,
     /// Held during a claim, so that only one claim runs at a time.
     claiming: tokio::sync::Mutex<()>,
-    seen: Mutex<ProbedState>,
-    whole: limits::ClusterLimits,
+    probed: Mutex<ProbedState>,
+    cluster_limits: limits::ClusterLimits,
 }
 
-/// What is asked before the decision whether it would take a message.
+/// A receiver of messages. It is asked before the decision whether it would take a message.
 pub(crate) enum MessageReceiver {
     Broker(Arc<Publisher>),
     Store(Events),
@@ -108,7 +105,7 @@ pub(crate) enum MessageReceiver {
     RemoteStore(handfast_node_features::events::RemoteStore),
 }
 
-/// The last known state.
+/// The results of the last probe, scan and claim of a resource.
 #[derive(Default)]
 struct ProbedState {
     scanned_at_ms: Option<u64>,
@@ -131,7 +128,7 @@ impl ProbedState {
         self.claimed.is_some_and(|claimed| claimed.elapsed() < within)
     }
 
-    fn fails(&mut self, resource: &str, Unreachable(fault): &Unreachable) {
+    fn note_down(&mut self, resource: &str, Unreachable(fault): &Unreachable) {
         if !self.is_down {
             tracing::warn!(resource, fault, "the resource is down");
         }
@@ -153,7 +150,7 @@ pub(crate) enum ProtocolSupport {
     },
 }
 
-/// A call that runs.
+/// Counts a call as running, and records its duration when it is dropped.
 pub(crate) struct TimedCall<'a> {
     calls: &'a AtomicU64,
     times: Option<&'a Histogram>,
@@ -188,7 +185,7 @@ impl Resource {
         let (calls_max, call_within) = calls;
         let can = participant.capabilities();
         let branches = participant.capacity().map_or(usize::MAX, |capacity| capacity.branches);
-        let whole = limits::ClusterLimits::new(calls_max, branches);
+        let cluster_limits = limits::ClusterLimits::new(calls_max, branches);
         let (calls_max, call_within) = match participant.capacity() {
             // Its statements have timeouts of their own.
             Some(capacity) if can.takes_sql_steps => {
@@ -224,8 +221,8 @@ impl Resource {
             role: Arc::clone(&of.role),
             runs: Arc::clone(&of.runs),
             claiming: tokio::sync::Mutex::default(),
-            seen: Mutex::default(),
-            whole,
+            probed: Mutex::default(),
+            cluster_limits,
         }
     }
 
@@ -265,7 +262,7 @@ impl Resource {
         self.times.replied(reply);
     }
 
-    /// A transaction collided here with others.
+    /// Notes that a transaction has collided with others at this resource.
     pub(crate) fn collided(&self) {
         *self.collided.lock() = Some(Instant::now());
     }
@@ -273,7 +270,7 @@ impl Resource {
     /// Whether a new transaction should prepare its branches one after the other.
     pub(crate) fn is_orderly(&self) -> bool {
         let collided = *self.collided.lock();
-        collided.is_some_and(|collided| collided.elapsed() < ORDERLY)
+        collided.is_some_and(|collided| collided.elapsed() < SEQUENTIAL_PREPARE_FOR)
     }
 
     /// Why it must not be called now: it is down, or another node may have claimed it. `None` if it
@@ -282,29 +279,30 @@ impl Resource {
         if let Some(why) = self.role.ownership().why_kept_off(&self.name) {
             return Some(why);
         }
-        let (name, seen) = (&self.name, self.seen());
-        let fault = seen.last_fault.as_deref().unwrap_or("it did not answer");
-        if seen.is_down {
+        let name = &self.name;
+        let probed = self.probed();
+        let fault = probed.last_fault.as_deref().unwrap_or("it did not answer");
+        if probed.is_down {
             return Some(format!("resource `{name}` is down: {fault}"));
         }
-        let is_ours = seen.is_claimed(STALE_AFTER);
+        let is_ours = probed.is_claimed(STALE_AFTER);
         (!is_ours).then(|| format!("resource `{name}` could not be claimed: {fault}"))
     }
 
     /// Whether the last probe has failed.
     pub(crate) fn is_down(&self) -> bool {
-        self.seen().is_down
+        self.probed().is_down
     }
 
     /// As [`Resource::down`], but claims the resource first if that can help.
     pub(crate) async fn refuses(self: &Arc<Self>) -> Option<String> {
         if self.lacks_claim() {
-            let one = self.claiming.lock().await;
+            let claiming = self.claiming.lock().await;
             // The call that held the lock before may have claimed it, or found it down.
             if self.lacks_claim()
-                && let Err(fault) = self.claim_now(&one).await
+                && let Err(fault) = self.claim_now(&claiming).await
             {
-                self.seen().fails(&self.name, &fault);
+                self.probed().note_down(&self.name, &fault);
                 self.start_probe();
             }
         }
@@ -314,117 +312,27 @@ impl Resource {
     /// Whether a call should claim the resource first. If it is down, only the probe claims it:
     /// otherwise each call would wait for a server that hangs.
     fn lacks_claim(&self) -> bool {
-        let lacks = |seen: &ProbedState| !seen.is_down && !seen.is_claimed(STALE_AFTER);
-        lacks(&self.seen()) && self.role.ownership().why_kept_off(&self.name).is_none()
+        let lacks = |probed: &ProbedState| !probed.is_down && !probed.is_claimed(STALE_AFTER);
+        lacks(&self.probed()) && self.role.ownership().why_kept_off(&self.name).is_none()
     }
 
     /// Whether it can take part in a commit protocol. While a resource is down, its last known
     /// answer counts.
     pub(crate) fn speaks_with_peers(&self) -> ProtocolSupport {
-        let (name, kind, seen) = (&self.name, self.participant.kind(), self.seen());
-        match &seen.peer {
+        let name = &self.name;
+        let kind = self.participant.kind();
+        let probed = self.probed();
+        match &probed.peer {
             Some(peer) if peer == name => ProtocolSupport::Yes,
             Some(peer) => ProtocolSupport::No(format!(
                 "resource `{name}` is the shard `{peer}`: give both the same name"
             )),
-            None if self.can.may_have_peers && seen.scanned_at_ms.is_none() => {
-                ProtocolSupport::NotKnown { is_down: seen.is_down }
+            None if self.can.may_have_peers && probed.scanned_at_ms.is_none() => {
+                ProtocolSupport::NotKnown { is_down: probed.is_down }
             }
             None => ProtocolSupport::No(format!(
                 "resource `{name}` ({kind}) has no peers to finish with"
             )),
-        }
-    }
-
-    /// Starts a probe because the server may be unreachable, unless one runs already.
-    pub(crate) fn start_probe(self: &Arc<Self>) {
-        if self.probing.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        let resource = Arc::clone(self);
-        self.role.tasks().spawn(async move {
-            let mut was_down = false;
-            if resource.was_seen_lately() {
-                // A server that answers with errors is not probed again for each of them.
-                tokio::time::sleep(PROBE_EVERY).await;
-            }
-            while resource.scan().await.is_err() {
-                was_down = true;
-                tokio::time::sleep(PROBE_EVERY).await;
-            }
-            resource.probing.store(false, Ordering::Release);
-            if was_down {
-                tracing::info!(resource = resource.name, "the resource answers again");
-                resource.retry_waiting().await;
-                resource.came_back.notify_one();
-            }
-        });
-    }
-
-    /// Waits until it answers again after it was down. For one listener.
-    pub(crate) async fn until_back(&self) {
-        self.came_back.notified().await;
-    }
-
-    fn was_seen_lately(&self) -> bool {
-        let seen = self.seen();
-        let just_now = now_ms().saturating_sub(PROBE_EVERY.as_millis() as u64);
-        !seen.is_down && seen.scanned_at_ms.is_some_and(|at_ms| at_ms > just_now)
-    }
-
-    /// Lists what is prepared there, and notes whether the resource answers. Claims it first: if a
-    /// database was restarted, the claim ended with its session.
-    pub(crate) async fn scan(&self) -> Result<InDoubt, Unreachable> {
-        let is_fresh = self.seen().is_claimed(CLAIM_FRESH);
-        let claimed = if is_fresh { Ok(()) } else { self.claim().await };
-        let found = match claimed {
-            Ok(()) => self.list().await,
-            Err(fault) => Err(fault),
-        };
-        let mut seen = self.seen();
-        match &found {
-            Ok(found) => {
-                seen.is_down = false;
-                seen.scanned_at_ms = Some(now_ms());
-                seen.prepared = found.own.len() as u64;
-                seen.foreign = found.foreign;
-                seen.peer = found.peer.clone();
-                seen.server = found.server.clone();
-                if found.read_only && !seen.read_only {
-                    tracing::warn!(resource = self.name, "the resource is read-only");
-                }
-                seen.read_only = found.read_only;
-            }
-            Err(fault) => seen.fails(&self.name, fault),
-        }
-        found
-    }
-
-    /// Lists what is prepared. If another server answers than before, that one is claimed at once.
-    async fn list(&self) -> Result<InDoubt, Unreachable> {
-        let found = within(self.participant.in_doubt()).await?;
-        let before = self.seen().server.clone();
-        if before.is_some() && before != found.server {
-            self.claim().await?;
-        }
-        Ok(found)
-    }
-
-    /// Retries at once everything that waits for this resource.
-    async fn retry_waiting(&self) {
-        // Answers from the time when it was down may still be queued. The partition must take them
-        // first, because only then their branches wait. There may be as many as open runs.
-        for _ in 0..=self.runs.table().awake() / TURN_MAX {
-            let _ = self.runs.ask(|_| ()).await;
-        }
-        let Some(place) = self.index else { return };
-        for some in self.runs.table().waiting_for(place).chunks(TURN_MAX) {
-            for (gid, timer) in some {
-                self.runs.send(gid, Input::Fired(*timer));
-            }
-            // Waits until the partition has taken these, so that not all are queued at once: there
-            // may be a hundred thousand.
-            let _ = self.runs.ask(|_| ()).await;
         }
     }
 
@@ -444,32 +352,32 @@ impl Resource {
     /// the oldest branch is in doubt.
     pub(crate) fn view(&self) -> wire::Resource {
         let kept_off = self.role.ownership().why_kept_off(&self.name);
-        let seen = self.seen();
-        let health = match (seen.is_down || kept_off.is_some(), seen.scanned_at_ms) {
+        let probed = self.probed();
+        let health = match (probed.is_down || kept_off.is_some(), probed.scanned_at_ms) {
             (true, _) => wire::Health::Down,
             (false, Some(_)) => wire::Health::Up,
             (false, None) => wire::Health::Unknown,
         };
-        let scanned = |number: u64| seen.scanned_at_ms.map(|_| number);
+        let scanned = |number: u64| probed.scanned_at_ms.map(|_| number);
         wire::Resource {
             name: self.name.clone(),
             kind: self.participant.kind().into(),
             health,
-            last_fault: kept_off.or_else(|| seen.last_fault.clone()),
-            prepared: scanned(seen.prepared),
-            foreign: scanned(seen.foreign),
+            last_fault: kept_off.or_else(|| probed.last_fault.clone()),
+            prepared: scanned(probed.prepared),
+            foreign: scanned(probed.foreign),
             oldest_in_doubt_ms: None,
             call_timeout_ms: self.call_timeout_ms(),
-            scanned_at_ms: seen.scanned_at_ms,
+            scanned_at_ms: probed.scanned_at_ms,
             stuck: None,
             unfit: None,
             calls: self.calls.load(Ordering::Relaxed),
-            peer: seen.peer.clone(),
+            peer: probed.peer.clone(),
         }
     }
 
-    fn seen(&self) -> MutexGuard<'_, ProbedState> {
-        self.seen.lock()
+    fn probed(&self) -> MutexGuard<'_, ProbedState> {
+        self.probed.lock()
     }
 
     /// Rolls a branch back. A session is also barred, because its application may still be at work.
@@ -491,7 +399,9 @@ impl Resource {
     }
 }
 
-async fn within<T>(asked: Pending<'_, Result<T, Unreachable>>) -> Result<T, Unreachable> {
+async fn with_probe_timeout<T>(
+    asked: Pending<'_, Result<T, Unreachable>>,
+) -> Result<T, Unreachable> {
     let answered = tokio::time::timeout(PROBE_WITHIN, asked).await;
     answered.unwrap_or_else(|_| {
         Err(Unreachable(format!("no answer within {} s", PROBE_WITHIN.as_secs())))

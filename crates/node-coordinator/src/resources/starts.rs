@@ -1,4 +1,7 @@
-//! The built-in resource `sagas`, whose deliveries start runs.
+//! The built-in resource `sagas`, through which a transaction starts a saga. Such a *start* is a
+//! delivery: it is made after the decision and repeated until it succeeds, so a crash cannot lose
+//! it. The stored sagas are in a crate above the coordinator, so they install a `SagaStarter` here
+//! when they open.
 
 use std::{
     sync::{Arc, OnceLock, Weak},
@@ -31,7 +34,7 @@ const DEPTH_MAX: u32 = 100;
 /// The least pause before a start that has to wait is tried again.
 const PAUSE_MS: u64 = 250;
 
-/// The stored sagas, which are above the coordinator.
+/// Checks and starts runs of the stored sagas. The crate `node` implements it.
 pub trait SagaStarter: Send + Sync {
     /// The terms of a start that a token adds now.
     fn terms<'a>(
@@ -65,8 +68,9 @@ impl Starts {
 
     async fn deliver(&self, call: ServiceCall) -> Result<(), Reply> {
         // Recovery delivers before the sagas are open.
-        let starter = self.starter().map_err(|problem| waiting(&problem))?;
-        let start = SagaStart::of(&call.call, &call.gid).map_err(|problem| reply(&problem))?;
+        let starter = self.starter().map_err(|problem| retry_later(&problem))?;
+        let start =
+            SagaStart::of(&call.call, &call.gid).map_err(|problem| reply_for_problem(&problem))?;
         if start.terms.depth > DEPTH_MAX {
             return Err(Reply::Broken(format!(
                 "{DEPTH_MAX} runs have started each other, which is the limit; if that is no \
@@ -79,13 +83,13 @@ impl Starts {
         starter.start(start, trace).await.map_err(|mut problem| {
             problem.hide(&scope);
             problem.wire_mut().detail.insert_str(0, &context);
-            reply(&problem)
+            reply_for_problem(&problem)
         })
     }
 }
 
 /// A wait is no failure, so it does not slow the other starts in its queue.
-fn waiting(cause: &Problem) -> Reply {
+fn retry_later(cause: &Problem) -> Reply {
     Reply::RetryAfter(RetryAfter {
         detail: cause.line(),
         after_ms: PAUSE_MS,
@@ -94,11 +98,11 @@ fn waiting(cause: &Problem) -> Reply {
     })
 }
 
-fn reply(problem: &Problem) -> Reply {
+fn reply_for_problem(problem: &Problem) -> Reply {
     match problem.wire().status {
         429 | 503 => Reply::Unsent(problem.line()),
         500.. => Reply::Unknown(problem.line()),
-        _ if problem.wire().retryable => waiting(problem),
+        _ if problem.wire().retryable => retry_later(problem),
         _ => Reply::Broken(problem.line()),
     }
 }

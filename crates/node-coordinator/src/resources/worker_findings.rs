@@ -1,4 +1,7 @@
-//! The check of a resource of workers. Only the list of all shares can tell what it lacks.
+//! Builds the result of checking a resource of workers: how many workers it has, and which sagas
+//! have waiting calls but no worker. Such calls wait without an error, so an operator might not
+//! notice them otherwise. The API calls this with the list from all nodes, since one node of a
+//! spread cluster sees only its own calls.
 
 use handfast_wire::{Finding, FindingLevel};
 

@@ -1,7 +1,8 @@
-//! Workers: processes that ask the node for the calls of their sagas' functions.
-//!
-//! To the machines they are a service. [`table`] decides; this file gives it a clock, and wakes the
-//! calls and the requests that wait.
+//! Hands the calls of sagas' functions to *workers*, which are processes of the user that long-poll
+//! the node. A worker holds each call under a lease, so that the call can be repeated if the worker
+//! dies. `execution` adds the calls, as if to a service, and `api/workers.rs` brings the workers'
+//! requests. The pure [`table`] makes all decisions; this file gives it a clock and a lock, and
+//! wakes the calls and requests that wait.
 
 mod participant;
 pub mod protocol;
@@ -50,7 +51,7 @@ pub(crate) const RECENT_FAILURES_MAX: usize = 5;
 /// A response takes no further call once their bodies are this long.
 const BODIES_BYTES_MAX: usize = 2 << 20;
 /// The table's clock advances so often in one lease.
-const TICKS: u32 = 20;
+const TICKS_PER_LEASE: u32 = 20;
 
 /// The result of a function.
 pub(crate) struct Returned {
@@ -67,8 +68,8 @@ impl Returned {
     }
 }
 
-/// Never sends. Whoever has made it waits until all its clones are dropped, which is when the
-/// machines' inputs for its results have been sent.
+/// A channel that never sends. Its creator waits until all clones are dropped, which shows that the
+/// results of its request have been sent to the machines.
 pub(crate) type Receipt = mpsc::Sender<()>;
 
 /// The end of a call.
@@ -82,7 +83,7 @@ pub(crate) struct EndedCall {
 /// The task that waits for a call.
 pub(crate) struct WaitingTask {
     pub(crate) index: Index,
-    /// Without its lease.
+    /// The call as a worker gets it, but without its lease.
     pub(crate) call: WorkerCall,
     /// The values of an undo whose step has no recorded output.
     pub(crate) without_output: Option<Box<Filling>>,
@@ -112,7 +113,7 @@ struct Worker {
     /// By the table's clock.
     seen_at: u64,
     is_stopping: bool,
-    /// Whether these have happened since its last request that may wait.
+    /// These two flags tell what has happened since the worker's last request that may wait.
     has_function_to_stop: bool,
     has_reported: bool,
     failure_count: usize,
@@ -120,7 +121,7 @@ struct Worker {
     recent_failures: Vec<WorkerFailure>,
 }
 
-/// A request that waits.
+/// A worker's long poll, which waits for a call or for an order to stop a function.
 struct WaitingPoll {
     worker: Arc<str>,
     takes: bool,
@@ -144,7 +145,8 @@ pub(crate) struct HeardPoll {
     pub(crate) has_news: bool,
     /// The dos that may have had an effect after their undos.
     pub(crate) late: Vec<CallLease>,
-    /// The attempts that have attached while their calls were not in the table.
+    /// The attempts from an earlier node that have attached while their calls were not in the
+    /// table.
     pub(crate) unclaimed: Vec<CallLease>,
 }
 
@@ -160,7 +162,7 @@ pub struct Workers {
     state: Mutex<CallsAndWorkers>,
 }
 
-/// What only the rest of the node knows of a request.
+/// The facts about a worker's request that only the rest of the node knows.
 pub(crate) struct PollContext<'a> {
     pub(crate) scope: &'a Scope,
     pub(crate) receipt: &'a Receipt,
@@ -191,36 +193,38 @@ impl Workers {
         let ownership = role.ownership().clone();
         role.tasks().spawn(async move {
             ownership.until_active().await;
-            self.keep_time(&ownership).await;
+            self.run_clock(&ownership).await;
         });
     }
 
-    /// It counts only time in which a worker could renew its leases: none while the node is paused,
-    /// or while its store is away.
-    async fn keep_time(&self, ownership: &Ownership) {
-        let (tick, lease_ms) = (self.lease / TICKS, self.lease.as_millis() as u64);
+    /// Advances the table's clock. It counts only time in which a worker could renew its leases:
+    /// none while the node is paused, or while its store is unavailable.
+    async fn run_clock(&self, ownership: &Ownership) {
+        let tick = self.lease / TICKS_PER_LEASE;
+        let lease_ms = self.lease.as_millis() as u64;
         loop {
             tokio::time::sleep(tick).await;
             if ownership.check_for_open_work().await.is_err() {
                 continue;
             }
-            self.change(None, |CallsAndWorkers { table, workers, polls }| {
-                table.pass(tick.as_millis() as u64);
+            self.update_and_wake(None, |CallsAndWorkers { table, workers, polls }| {
+                table.advance_clock(tick.as_millis() as u64);
                 workers.retain(|_, worker| table.now() <= worker.seen_at + lease_ms);
                 polls.retain(|poll| !poll.wake.is_closed());
             });
         }
     }
 
-    /// No recall comes between making the call and adding it.
+    /// Adds a call. `call` runs under the lock, so that no abort can recall the run's calls between
+    /// making this one and adding it.
     pub(crate) fn add(&self, gid: &Arc<str>, call: impl FnOnce() -> FunctionCall<WaitingTask>) {
-        self.change(None, |state| state.table.add(gid, call()));
+        self.update_and_wake(None, |state| state.table.add(gid, call()));
     }
 
     /// Gives the next do of a branch this reply, without asking a worker.
     pub(crate) fn keep(&self, gid: &Arc<str>, branch: Arc<str>, reply: Reply) {
         let returned = Returned::by_node(reply);
-        self.change(None, |state| state.table.keep(gid, branch, returned));
+        self.update_and_wake(None, |state| state.table.keep(gid, branch, returned));
     }
 
     pub(crate) fn has_kept(&self, gid: &str, branch: &str) -> bool {
@@ -239,21 +243,28 @@ impl Workers {
         self.state.lock().table.queued()
     }
 
+    /// Ends the waiting `do` calls of an aborted run, and asks the workers to stop its running
+    /// ones.
     pub(crate) fn recall(&self, gid: &Arc<str>) {
-        self.change(None, |state| state.table.recall(gid));
+        self.update_and_wake(None, |state| state.table.recall(gid));
     }
 
     /// Ends the calls of a branch that no worker has.
     pub(crate) fn withdraw(&self, gid: &Arc<str>, branch: Index, receipt: Option<&Receipt>) {
-        self.change(receipt, |state| state.table.withdraw(gid, |caller| caller.index == branch));
+        self.update_and_wake(receipt, |state| {
+            state.table.withdraw(gid, |caller| caller.index == branch)
+        });
     }
 
+    /// Notes that this node has taken over these blocks (hash slots), whose functions may still
+    /// run.
     pub(crate) fn blocks_came(&self, blocks: Blocks) {
-        self.change(None, |state| state.table.begin_term(blocks.iter(), new_term()));
+        self.update_and_wake(None, |state| state.table.begin_term(blocks.iter(), new_term()));
     }
 
+    /// Drops the calls of the runs in these blocks, which have moved to another node.
     pub(crate) fn blocks_left(&self, blocks: Blocks) {
-        self.change(None, |state| state.table.forget(|gid| blocks.holds(gid)));
+        self.update_and_wake(None, |state| state.table.forget(|gid| blocks.holds(gid)));
     }
 
     /// Notes a worker, takes its results and renews its leases.
@@ -262,7 +273,8 @@ impl Workers {
         (poll, results): (&WorkerPoll, Vec<WorkerResult>),
         context: &PollContext<'_>,
     ) -> Result<HeardPoll, Problem> {
-        let (worker, lease_ms) = (Arc::from(&*poll.worker), self.lease.as_millis() as u64);
+        let worker = Arc::from(&*poll.worker);
+        let lease_ms = self.lease.as_millis() as u64;
         let was_silent = poll.silent_ms >= lease_ms;
         let claimed = |text: &str| {
             let (lease, run) = CallLease::parse(text).filter(|it| {
@@ -276,7 +288,7 @@ impl Workers {
         });
         let (results, running): (Vec<_>, Vec<_>) =
             (results.collect(), poll.running.iter().map(|text| (text, claimed(text))).collect());
-        self.change(Some(context.receipt), |state| {
+        self.update_and_wake(Some(context.receipt), |state| {
             state.note_worker(&worker, poll, context.scope, !results.is_empty())?;
             let mut heard = HeardPoll::default();
             heard.orders.lease_ms = lease_ms;
@@ -306,7 +318,7 @@ impl Workers {
         })
     }
 
-    /// Hands out calls to a worker that was heard.
+    /// Hands out calls to a worker whose request has passed [`Workers::hear`].
     pub(crate) fn take(
         &self,
         poll: &WorkerPoll,
@@ -314,8 +326,9 @@ impl Workers {
         bars_suspects: bool,
         now_ms: u64,
     ) -> Vec<WorkerCall> {
-        let (mut calls, mut bytes) = (Vec::new(), 0);
-        self.change(None, |CallsAndWorkers { table, workers, .. }| {
+        let mut calls = Vec::new();
+        let mut bytes = 0;
+        self.update_and_wake(None, |CallsAndWorkers { table, workers, .. }| {
             let worker = workers.get_key_value(&*poll.worker).filter(|it| !it.1.is_stopping);
             // A request with another scope may have used the name since this one was heard.
             let Some((name, worker)) = worker.filter(|it| it.1.scope == *scope) else { return };
@@ -358,15 +371,15 @@ impl Workers {
         woken.await.is_ok()
     }
 
-    /// Changes the state, and wakes whom that concerns.
-    fn change<T>(
+    /// Changes the state, and wakes the requests and the calls that the change concerns.
+    fn update_and_wake<T>(
         &self,
         receipt: Option<&Receipt>,
         change: impl FnOnce(&mut CallsAndWorkers) -> T,
     ) -> T {
         let mut state = self.state.lock();
         let changed = change(&mut state);
-        let changes = state.table.changes();
+        let changes = state.table.take_changes();
         for call in changes.ready {
             state.wake_one(&call);
         }

@@ -1,4 +1,9 @@
-//! Checks branches of services: which calls each kind has, and what a call can contain.
+//! Checks a branch whose resource is an HTTP service or a set of workers, and converts its calls
+//! for the plan. Each kind of branch needs other calls: a step has `do` and perhaps `undo`, a
+//! delivery has `do` or `message`, and a reservation has `try`, `confirm` and `cancel`. A field
+//! that does not fit is refused, so that it is never silently ignored. `Rules::work` calls this
+//! module, and the checks for brokers and SQL steps share its helpers, such as the one that builds
+//! a CloudEvent.
 
 use handfast_core::{
     plan::{Call, Calls},
@@ -24,13 +29,13 @@ const METHODS: [&str; 6] = ["POST", "PUT", "PATCH", "DELETE", "GET", RUN];
 /// The maximum length of a message's type and subject, and of an order key.
 const WORD_BYTES_MAX: usize = 256;
 
-pub(super) fn wrong<T>(detail: impl Into<String>, cure: &str) -> Result<T, Problem> {
+pub(super) fn wrong_work<T>(detail: impl Into<String>, cure: &str) -> Result<T, Problem> {
     Err(Problem::new(&codes::WRONG_WORK, detail).cure(cure))
 }
 
 /// The fields of a branch that only services have, by name.
-fn of_services(branch: &wire::Branch) -> Vec<&'static str> {
-    named(&[
+fn service_fields(branch: &wire::Branch) -> Vec<&'static str> {
+    fields_that_are_set(&[
         ("do", branch.act.is_some()),
         ("undo", branch.undo.is_some()),
         ("try", branch.attempt.is_some()),
@@ -44,10 +49,10 @@ fn of_services(branch: &wire::Branch) -> Vec<&'static str> {
     ])
 }
 
-/// What a branch has for a resource that prepares, by the names of the fields.
-pub(super) fn of_prepared(branch: &wire::Branch) -> Vec<&'static str> {
+/// The names of the branch's fields that only a database, a shard or the event store takes.
+pub(super) fn prepare_fields(branch: &wire::Branch) -> Vec<&'static str> {
     let wire::Branch { events, expect, checks, .. } = branch;
-    named(&[
+    fields_that_are_set(&[
         ("sql", branch.sql.is_some()),
         ("keys", branch.keys.is_some() || !branch.scans.is_empty()),
         ("events", events.is_some() || expect.is_some() || !checks.is_empty()),
@@ -55,26 +60,29 @@ pub(super) fn of_prepared(branch: &wire::Branch) -> Vec<&'static str> {
     ])
 }
 
-fn named(fields: &[(&'static str, bool)]) -> Vec<&'static str> {
+fn fields_that_are_set(fields: &[(&'static str, bool)]) -> Vec<&'static str> {
     fields.iter().filter(|(_, is_there)| *is_there).map(|(name, _)| *name).collect()
 }
 
 /// Checks that a branch of a database, a shard or the event store prepares, and has no fields of
 /// services.
-pub(super) fn check_none(branch: &wire::Branch, speaks: BranchContent) -> Result<(), Problem> {
+pub(super) fn check_no_service_fields(
+    branch: &wire::Branch,
+    speaks: BranchContent,
+) -> Result<(), Problem> {
     let name = &branch.resource;
     if kind(branch) != BranchKind::Prepare && matches!(speaks, BranchContent::Sql(_)) {
         let detail = format!("`{name}` is not a service: its steps and deliveries have `do.sql`");
         let cure = "Write `\"do\": {\"sql\": […]}`, or leave `kind` out for `sql` that prepares.";
-        return wrong(detail, cure);
+        return wrong_work(detail, cure);
     }
     if kind(branch) != BranchKind::Prepare {
         let detail = format!("`{name}` is not a service: its branches prepare");
-        return wrong(detail, "Leave `kind` out, or use a resource that is a service.");
+        return wrong_work(detail, "Leave `kind` out, or use a resource that is a service.");
     }
-    match of_services(branch).first() {
+    match service_fields(branch).first() {
         None => Ok(()),
-        Some(field) => wrong(
+        Some(field) => wrong_work(
             format!("`{name}` is not a service and takes no `{field}`"),
             "Give `sql`, `keys` or `events`, or use a resource that is a service.",
         ),
@@ -83,15 +91,18 @@ pub(super) fn check_none(branch: &wire::Branch, speaks: BranchContent) -> Result
 
 /// Checks that a branch of a service has what its kind needs, and nothing else.
 fn check_fields(branch: &wire::Branch) -> Result<(), Problem> {
-    let mut of_others = of_prepared(branch);
-    of_others.extend(named(&[
+    let mut of_others = prepare_fields(branch);
+    of_others.extend(fields_that_are_set(&[
         ("isolation", branch.isolation.is_some()),
         ("statement_timeout_ms", branch.statement_timeout_ms.is_some()),
         ("lock_timeout_ms", branch.lock_timeout_ms.is_some()),
     ]));
     if let Some(field) = of_others.first() {
         let detail = format!("`{}` is a service and takes no `{field}`", branch.resource);
-        return wrong(detail, "Give it `do`, `message`, or `try` with `confirm` and `cancel`.");
+        return wrong_work(
+            detail,
+            "Give it `do`, `message`, or `try` with `confirm` and `cancel`.",
+        );
     }
     check_kind(branch)?;
     check_functions(branch)
@@ -104,7 +115,7 @@ fn check_functions(branch: &wire::Branch) -> Result<(), Problem> {
     if !calls().any(is_function) {
         return Ok(());
     }
-    let unfit = named(&[
+    let unfit = fields_that_are_set(&[
         ("try", branch.attempt.is_some()),
         ("poll", branch.poll.is_some()),
         ("responses", branch.responses.is_some() || calls().any(|it| it.responses.is_some())),
@@ -113,7 +124,7 @@ fn check_functions(branch: &wire::Branch) -> Result<(), Problem> {
     ]);
     if let Some(field) = unfit.first() {
         let cure = "Leave it out: a function returns, refuses or raises, and may run for hours.";
-        return wrong(format!("a branch with `{RUN}` takes no `{field}`"), cure);
+        return wrong_work(format!("a branch with `{RUN}` takes no `{field}`"), cure);
     }
     let names_function = |call: &wire::Call| {
         call.call
@@ -135,9 +146,9 @@ pub(super) fn check_kind(branch: &wire::Branch) -> Result<(), Problem> {
         let cure = "Say `\"kind\": \"step\"` if that is done before the decision, and \
                     `\"kind\": \"deliver\"` if only after the commit.";
         let detail = format!("the branch has `{field}`, and is neither a step nor a delivery");
-        return wrong(detail, cure);
+        return wrong_work(detail, cure);
     }
-    let fields = of_services(branch);
+    let fields = service_fields(branch);
     let has = |field: &&'static str| fields.contains(field);
     let (kind, needed, others, cure): (_, &[_], &[_], _) = match kind(branch) {
         BranchKind::Step => (
@@ -161,11 +172,11 @@ pub(super) fn check_kind(branch: &wire::Branch) -> Result<(), Problem> {
         ),
     };
     if let Some(missing) = needed.iter().find(|field| !has(field)) {
-        return wrong(format!("{kind} needs `{missing}`"), cure);
+        return wrong_work(format!("{kind} needs `{missing}`"), cure);
     }
     match fields.iter().find(|field| !needed.contains(field) && !others.contains(field)) {
         None => Ok(()),
-        Some(odd) => wrong(format!("{kind} has no `{odd}`"), cure),
+        Some(odd) => wrong_work(format!("{kind} has no `{odd}`"), cure),
     }
 }
 
@@ -210,14 +221,17 @@ impl Rules {
     pub(super) fn call(&self, field: &str, call: &wire::Call) -> Result<Call, Problem> {
         if call.sql.is_some() {
             let detail = format!("`{field}` has `sql`, and its resource is a service");
-            return wrong(
+            return wrong_work(
                 detail,
                 "Give a method and a path, or use a resource that is a database.",
             );
         }
         if call.message.is_some() {
             let detail = format!("`{field}` has `message`, and its resource is a service");
-            return wrong(detail, "Give a method and a path, or use a resource that is a broker.");
+            return wrong_work(
+                detail,
+                "Give a method and a path, or use a resource that is a broker.",
+            );
         }
         let line = call.call.split_once(' ');
         let Some((method, path)) = line.filter(|(method, _)| METHODS.contains(method)) else {
@@ -228,20 +242,21 @@ impl Rules {
         let headers = call.headers.iter().map(|(name, value)| (name.clone(), value.clone()));
         let body = call.body.as_ref().map(Json::to_string).unwrap_or_default();
         let responses = call.responses.as_deref().and_then(responses::planned);
-        let call = Call { responses, ..self.bounded(field, headers.collect(), body)? };
-        request(field, method, path, call)
+        let call = Call { responses, ..self.call_with_body(field, headers.collect(), body)? };
+        checked_http_call(field, method, path, call)
     }
 
-    /// Converts a start, whose form is checked: its only header can be the marked route.
+    /// Converts a call that starts a saga. Its form is already checked: its only header can be the
+    /// route of the saga's functions.
     fn start(&self, field: &str, saga: &str, call: &wire::Call) -> Result<Call, Problem> {
         let route = call.headers.values().next().map(|it| (MARKED_ROUTE.to_owned(), it.clone()));
         let body = call.body.as_ref().map(Json::to_string).unwrap_or_default();
-        let call = self.bounded(field, Vec::from_iter(route), body)?;
-        request(field, START, &format!("/{saga}"), call)
+        let call = self.call_with_body(field, Vec::from_iter(route), body)?;
+        checked_http_call(field, START, &format!("/{saga}"), call)
     }
 
-    /// A call without method and path.
-    fn bounded(
+    /// A call without method and path. Checks the size of its body.
+    fn call_with_body(
         &self,
         field: &str,
         headers: Vec<(String, String)>,
@@ -259,15 +274,16 @@ impl Rules {
     fn message(&self, id: String, message: &wire::Message, now_ms: u64) -> Result<Call, Problem> {
         if message.to.is_some() {
             let cure = "Give a `path`, or use a resource that is a broker or the event store.";
-            return wrong("`message` has `to`, and its resource is a service", cure);
+            return wrong_work("`message` has `to`, and its resource is a service", cure);
         }
-        check_no_form("message", message)?;
+        check_no_broker_fields("message", message)?;
         let event = self.cloud_event("message", id, message, now_ms)?;
-        request("message", "POST", message.path.as_deref().unwrap_or("/"), event)
+        checked_http_call("message", "POST", message.path.as_deref().unwrap_or("/"), event)
     }
 
     /// Header and body of a CloudEvent 1.0 in structured mode. Its section 3.1.1 defines the names
-    /// of the attributes. It has the message's [form](handfast_node_base::template::broker_message) too.
+    /// of the attributes. It has the message's [form](handfast_node_base::template::broker_message)
+    /// too.
     pub(super) fn cloud_event(
         &self,
         field: &str,
@@ -304,7 +320,7 @@ impl Rules {
             event["headers"] = json!(message.headers);
         }
         let headers = vec![("content-type".to_owned(), EVENT_TYPE.to_owned())];
-        self.bounded(field, headers, event.to_string())
+        self.call_with_body(field, headers, event.to_string())
     }
 }
 
@@ -315,15 +331,15 @@ pub(super) fn message_id(gid: &str, branch: &wire::Branch) -> String {
 }
 
 /// Checks that a message which is not for a broker has nothing that only brokers take.
-pub(super) fn check_no_form(field: &str, message: &wire::Message) -> Result<(), Problem> {
-    let form = named(&[
+pub(super) fn check_no_broker_fields(field: &str, message: &wire::Message) -> Result<(), Problem> {
+    let form = fields_that_are_set(&[
         ("format", message.format.is_some_and(|it| it != MessageFormat::Structured)),
         ("key", message.key.is_some()),
         ("headers", !message.headers.is_empty()),
     ]);
     let Some(name) = form.first() else { return Ok(()) };
     let cure = "Leave it out. A call to a service, written with `do`, takes any headers and body.";
-    wrong(format!("`{field}` has `{name}`, and its resource is no broker"), cure)
+    wrong_work(format!("`{field}` has `{name}`, and its resource is no broker"), cure)
 }
 
 fn bad_call(field: &str, why: &str) -> Problem {
@@ -331,12 +347,13 @@ fn bad_call(field: &str, why: &str) -> Problem {
 }
 
 /// Gives a call its method and path, and checks it as an HTTP request.
-fn request(field: &str, method: &str, path: &str, call: Call) -> Result<Call, Problem> {
+fn checked_http_call(field: &str, method: &str, path: &str, call: Call) -> Result<Call, Problem> {
     let call = Call { method: method.into(), path: example_path(path), ..call };
     check_call(&call).map_err(|why| bad_call(field, &why))?;
     Ok(if call.path == path { call } else { Call { path: path.into(), ..call } })
 }
 
+/// Checks a short text, such as a message's type or an order key.
 pub(super) fn check_word(field: &str, word: &str) -> Result<(), Problem> {
     let is_bad = word.is_empty() || word.len() > WORD_BYTES_MAX || word.contains(char::is_control);
     match is_bad {
@@ -351,7 +368,7 @@ pub(super) fn check_word(field: &str, word: &str) -> Result<(), Problem> {
     }
 }
 
-/// Whether two works are the same message, sent at different times.
+/// Whether two branches send the same message, apart from its time.
 pub(super) fn is_same_message(one: &Work, other: &Work) -> bool {
     let timeless = |call: &mut Call| {
         let mut event: Json = serde_json::from_str(&std::mem::take(&mut call.body)).ok()?;

@@ -1,4 +1,8 @@
-//! Checks branches that are added to a transaction, and changes of its branches.
+//! Checks requests that change a running transaction: adding a branch, editing a branch, and
+//! declaring how a branch has ended. An added or edited branch must fit the branches that exist,
+//! and an edit must not take away what the run relies on, such as an undo. So the stored plan is
+//! converted back into a request, and passes the same checks as a new transaction. The API calls
+//! this module, which also checks a saga's definition against the node's resources.
 
 use handfast_core::{
     plan::{Kind, Planned},
@@ -25,10 +29,10 @@ impl Present {
             let (sql, is_called) = match &planned.work {
                 Work::Calls(_) if self.plan.is_wait(at) => (None, None),
                 Work::Calls(calls) => {
-                    let sql = calls.act.sql.as_deref().map(texts);
+                    let sql = calls.act.sql.as_deref().map(statement_texts);
                     (None, Some(wire::Call { sql, ..wire::Call::default() }))
                 }
-                Work::Sql(sql) if !planned.work.is_session() => (Some(texts(sql)), None),
+                Work::Sql(sql) if !planned.work.is_session() => (Some(statement_texts(sql)), None),
                 Work::Sql(_) | Work::Keys(_) | Work::Events(_) => (None, None),
             };
             let (kind, act, attempt) = match planned.kind {
@@ -51,7 +55,7 @@ impl Present {
         (0..).zip(self.branches.iter().zip(&self.plan.branches)).take(count).map(one).collect()
     }
 
-    /// The outputs of the branches, by name.
+    /// The outputs that will not change any more, by the names of their branches.
     pub(crate) fn put_out(&self) -> Vec<(String, Proof)> {
         let output = |one: &KnownBranch| Some((one.name.clone(), self.output(one)?));
         self.branches.iter().filter_map(output).collect()
@@ -75,7 +79,7 @@ impl Present {
 }
 
 /// The statements without their parameters.
-fn texts(sql: &Sql) -> Vec<wire::Statement> {
+fn statement_texts(sql: &Sql) -> Vec<wire::Statement> {
     let texts = sql.statements.iter().map(|statement| statement.text.clone());
     texts.map(|text| wire::Statement(text, Vec::new(), Default::default())).collect()
 }
@@ -94,28 +98,28 @@ impl Rules {
         now_ms: u64,
     ) -> Result<Branch, Problem> {
         let name = branch.name.clone();
-        self.added(present, branch, now_ms).map_err(|problem| problem.branch(&name))
+        self.check_added(present, branch, now_ms).map_err(|problem| problem.branch(&name))
     }
 
-    fn added(
+    fn check_added(
         &self,
         present: &Present,
         branch: wire::Branch,
         now_ms: u64,
     ) -> Result<Branch, Problem> {
         self.check_name("a branch name", &branch.name)?;
-        let there = present.position(&branch.name);
-        let at = there.unwrap_or(present.branches.len());
+        let existing = present.position(&branch.name);
+        let at = existing.unwrap_or(present.branches.len());
         let mut work = self.work(&present.gid, &branch, now_ms)?;
         if present.plan.terms.serializable {
             handfast_node_features::events::hold_streams(&mut work);
         }
         rules::check_may_abort(&branch)?;
         let mut planned = self.planned(present, at, &branch, work)?;
-        if there.is_none() {
+        if existing.is_none() {
             rules::check_time(&branch, &present.plan.terms.input, now_ms)?;
         }
-        if let Some(before) = there.map(|at| &present.plan.branches[at]) {
+        if let Some(before) = existing.map(|at| &present.plan.branches[at]) {
             // Older releases did not store `after: []`, and a repeat must still match their plans.
             planned.overtakes_commits &= before.overtakes_commits;
             starts::keep_terms(&mut planned.work, &before.work);
@@ -139,13 +143,13 @@ impl Rules {
         within("deadline_ms", *deadline_ms, plan::DEADLINE_MS_MAX)?;
         self.check_branches(branches, false)?;
         branches.iter().try_for_each(|branch| {
-            let work = fence::check_none(branch).and_then(|()| self.work(name, branch, 0));
+            let work = fence::check_not_in_saga(branch).and_then(|()| self.work(name, branch, 0));
             let checked = work.and_then(|_| retry::patience(branch, false));
             checked.map(drop).map_err(|problem| problem.branch(&branch.name))
         })
     }
 
-    /// A branch at the position `at`, after the branches that were there before it.
+    /// Plans a branch at the position `at`, after the branches that were there before it.
     pub(super) fn planned(
         &self,
         present: &Present,
@@ -190,14 +194,14 @@ impl Rules {
                 Problem::new(&codes::NO_SUCH_BRANCH, "the transaction has no such branch")
             })?;
             let (work, uses) = match repair::new_rules(present, plan::index(at), &branch) {
-                Some(new) => self.repaired(present, at, (branch, &new), now_ms)?,
+                Some(new) => self.work_with_new_rules(present, at, (branch, &new), now_ms)?,
                 None if responses::only_adds_rules(&branch)
                     && branch.resource == present.branches[at].resource =>
                 {
                     let Planned { work, uses, .. } = &present.plan.branches[at];
                     (self.with_added_rules(&branch, work)?, uses.clone())
                 }
-                None => self.edited(present, at, (branch, None), now_ms)?,
+                None => self.work_after_edit(present, at, (branch, None), now_ms)?,
             };
             Ok((Command::Edit { branch: name.clone(), work, uses }, reason))
         };
@@ -205,7 +209,7 @@ impl Rules {
     }
 
     /// The work of a branch that gets `new` rules, and perhaps new calls.
-    fn repaired(
+    fn work_with_new_rules(
         &self,
         present: &Present,
         at: usize,
@@ -217,7 +221,7 @@ impl Rules {
             && (branch.kind.is_none() || branch.kind == present.described(at + 1)[at].kind);
         let (work, uses) = match is_same && repair::keeps_calls(&branch, new) {
             true => (was.work.clone(), repair::uses(present, at, new)?),
-            false => self.edited(present, at, (branch, Some(new)), now_ms)?,
+            false => self.work_after_edit(present, at, (branch, Some(new)), now_ms)?,
         };
         repair::check_result(present, plan::index(at), new, now_ms)?;
         Ok(match work {
@@ -226,7 +230,8 @@ impl Rules {
         })
     }
 
-    fn edited(
+    /// The work of a branch whose calls an edit replaces, and the branches whose outputs it uses.
+    fn work_after_edit(
         &self,
         present: &Present,
         at: usize,
@@ -252,13 +257,14 @@ impl Rules {
         let Work::Calls(before) = &was.work else {
             return changed("statements: a branch that prepares cannot be edited");
         };
-        let (retry, undo_retry) = (branch.retry.is_some(), branch.undo_retry.is_some());
+        let retry = branch.retry.is_some();
+        let undo_retry = branch.undo_retry.is_some();
         let after = branch.after.take();
         branch.after = after.clone().or_else(|| all[at].after.clone());
         let mut work = self.work(&present.gid, &branch, now_ms)?;
-        fence::keep(&mut work, before);
+        fence::keep_after_edit(&mut work, before);
         starts::keep_route(&mut work, &before.act);
-        responses::keep(&mut work, &branch, before);
+        responses::keep_after_edit(&mut work, &branch, before);
         // The first response of a step that is polled stays in use.
         branch.poll = branch.poll.or_else(|| before.poll.as_ref().map(|_| Box::default()));
         if before.undo.is_some() && matches!(&work, Work::Calls(calls) if calls.undo.is_none()) {
@@ -274,9 +280,11 @@ impl Rules {
             return changed("place");
         }
         let persists = was.kind == Kind::Deliver || plan::must_succeed(&branches, at, &order);
-        let is_tried = if persists { &wanted.persistence } else { &wanted.patience };
-        let was_tried = if persists { &was.persistence } else { &was.patience };
-        if retry && is_tried != was_tried || undo_retry && wanted.persistence != was.persistence {
+        let new_retries = if persists { &wanted.persistence } else { &wanted.patience };
+        let old_retries = if persists { &was.persistence } else { &was.patience };
+        if retry && new_retries != old_retries
+            || undo_retry && wanted.persistence != was.persistence
+        {
             return changed("retries");
         }
         let outputs = present.put_out();

@@ -1,4 +1,6 @@
-//! Fences of branches: ordinary work that refuses an older fencing token.
+//! Makes a branch refuse an outdated fencing token, so that a caller that has lost its lock can no
+//! longer write. `Rules::work` turns the branch's `fence` into ordinary work, which depends on the
+//! resource:
 //!
 //! | resource | the fence becomes |
 //! |---|---|
@@ -26,8 +28,8 @@ use handfast_wire::{
 
 /// The longest name of a lock, in bytes. The tables of fences have room for it.
 const LOCK_BYTES_MAX: usize = 256;
-/// A shard keeps the newest token of a lock in the key of this name.
-const KEY: &str = "handfast_fence/";
+/// A shard keeps the newest token of a lock under this prefix and the lock's name.
+const KEY_PREFIX: &str = "handfast_fence/";
 
 /// Checks a fence, and returns its token.
 pub(super) fn token(Fence { lock, token }: &Fence) -> Result<i64, Problem> {
@@ -46,7 +48,7 @@ fn wrong<T>(detail: String) -> Result<T, Problem> {
     Err(Problem::new(&codes::WRONG_SHAPE, detail))
 }
 
-/// The work, with the guard in it.
+/// Adds the check of the fencing token to the work of a branch.
 pub(super) fn guarded(
     mut work: Work,
     (fence, number): (&Fence, i64),
@@ -67,7 +69,7 @@ pub(super) fn guarded(
             calls.act.sql.iter_mut().for_each(|sql| guard(sql, dialect));
         }
         (Work::Keys(ops), _) => {
-            let key = format!("{KEY}{lock}");
+            let key = format!("{KEY_PREFIX}{lock}");
             if key.len() > KEY_BYTES_MAX {
                 return wrong(format!(
                     "`fence.lock` is {} bytes too long",
@@ -89,7 +91,7 @@ pub(super) fn guarded(
 }
 
 /// Keeps the fence of a call that an edit replaces, unless the edit has one.
-pub(super) fn keep(edited: &mut Work, before: &Calls) {
+pub(super) fn keep_after_edit(edited: &mut Work, before: &Calls) {
     let fence = |calls: &Calls| {
         let mut headers = calls.act.headers.iter();
         headers.find(|(name, _)| name.eq_ignore_ascii_case(Fence::HEADER)).cloned()
@@ -108,7 +110,7 @@ pub(super) fn keep(edited: &mut Work, before: &Calls) {
 }
 
 /// Refuses a fence in the definition of a saga: its token would be the same in every run.
-pub(super) fn check_none(branch: &wire::Branch) -> Result<(), Problem> {
+pub(super) fn check_not_in_saga(branch: &wire::Branch) -> Result<(), Problem> {
     if branch.fence.is_none() {
         return Ok(());
     }

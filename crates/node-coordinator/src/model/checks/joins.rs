@@ -1,4 +1,7 @@
-//! Checks what concerns other services: a joinable transaction, its ticket, and its `:commit`.
+//! Checks the requests of a *joinable* transaction, to which other services may add branches. The
+//! caller that opens it is its *owner*, and gives those services a *ticket*, which must let them
+//! neither commit nor read the owner's data. The API calls these checks when such a transaction is
+//! opened, joined or committed.
 //!
 //! The ticket's secret is a hash of the owner, and the log keeps a hash of the secret. So the log
 //! gives away neither, a ticket does not give away the owner, and a repeated request gets the same
@@ -124,7 +127,8 @@ fn own_rules(branch: &wire::Branch) -> impl Iterator<Item = Box<Responses>> {
     of_calls.chain(responses).chain(poll.iter().map(|poll| &poll.responses)).filter_map(planned)
 }
 
-/// Whether a response is retried tells its service the value of such a rule.
+/// Whether a rule reads the input. A service could learn the value of such a rule from whether its
+/// response is retried.
 fn reads_input(rules: &Responses) -> bool {
     let is_status = |rule: &Rule<'_>| rule.text.len() == "404".len();
     let all = response_rules(rules).into_iter().filter(|rule| !is_status(rule));

@@ -1,5 +1,7 @@
-//! Checks branches that publish: deliveries and commands at brokers, and deliveries to the event
-//! store.
+//! Checks a branch that publishes a message to a broker or to the event store, and converts the
+//! message into a call. A *delivery* is published after the decision. A *command* is a saga's step
+//! at a broker, whose result comes back as a reply, so its broker must have a destination for
+//! replies. `Rules::work` calls this module before anything is published.
 
 use handfast_core::plan::{Call, Calls};
 use handfast_node_base::{problem::Problem, template::PUBLISH};
@@ -7,7 +9,9 @@ use handfast_wire::{self as wire, BranchKind};
 
 use super::{
     Rules,
-    calls::{check_kind, check_no_form, check_word, message_id, of_prepared, wrong},
+    calls::{
+        check_kind, check_no_broker_fields, check_word, message_id, prepare_fields, wrong_work,
+    },
 };
 
 const CURE: &str = "Give a delivery a `message` with `type` and `to`. At a broker, a step has \
@@ -37,7 +41,7 @@ impl Rules {
                 };
                 let act = command("do.message", id.clone(), &branch.act)?;
                 let Some(act) = act else {
-                    return wrong(
+                    return wrong_work(
                         format!("`{}` is a broker: it takes no calls", branch.resource),
                         CURE,
                     );
@@ -63,19 +67,25 @@ impl Rules {
             ("fence", branch.fence.is_some() && has_replies.is_none()),
         ];
         let other = others.iter().find(|(_, is_there)| *is_there).map(|(field, _)| *field);
-        if let Some(field) = of_prepared(branch).first().copied().or(other) {
-            return wrong(format!("a message to `{name}` cannot be combined with `{field}`"), CURE);
+        if let Some(field) = prepare_fields(branch).first().copied().or(other) {
+            return wrong_work(
+                format!("a message to `{name}` cannot be combined with `{field}`"),
+                CURE,
+            );
         }
         if branch.act.is_none() && branch.message.is_none() {
-            return wrong(format!("`{name}` is a broker, and the branch has no message"), CURE);
+            return wrong_work(
+                format!("`{name}` is a broker, and the branch has no message"),
+                CURE,
+            );
         }
         check_kind(branch)?;
         if let Some(message) = branch.message.as_ref().filter(|_| has_replies.is_none()) {
-            check_no_form("message", message)?;
+            check_no_broker_fields("message", message)?;
         }
         if branch.kind == Some(BranchKind::Step) && has_replies != Some(true) {
             let cure = format!("Set `resources.{name}.replies` to a destination at the broker.");
-            return wrong(
+            return wrong_work(
                 format!("`{name}` takes no steps: it has no destination for replies"),
                 &cure,
             );
@@ -93,7 +103,7 @@ impl Rules {
         let Some(to) = message.to.as_ref().filter(|_| message.path.is_none()) else {
             let cure =
                 "Name the topic, subject, queue or stream in `to`. Only services have `path`.";
-            return wrong(format!("`{field}` needs `to`, and no `path`"), cure);
+            return wrong_work(format!("`{field}` needs `to`, and no `path`"), cure);
         };
         check_word(&format!("{field}.to"), to)?;
         let event = self.cloud_event(field, id, message, now_ms)?;

@@ -1,4 +1,8 @@
-//! Checks plans: the order of branches, the outputs that they use, and the terms of the whole plan.
+//! Builds and checks the *plan* of a transaction that is more than a plain two-phase commit, such
+//! as a saga. The plan has the order of the branches, the outputs that each branch uses, and the
+//! *terms* for the whole transaction, such as its deadline and input. Templates are tried with the
+//! input now, so that no call turns out to be impossible after other steps are done. `Rules::begin`
+//! calls this module, and so do the checks of added and edited branches.
 
 use std::collections::BTreeSet;
 
@@ -32,10 +36,10 @@ const DEADLINE_MS: u64 = 60_000;
 /// The longest input of a transaction with `for_each`: 1,000 long lines of an order.
 const INPUT_WITH_LIST_BYTES_MAX: usize = 512 * 1024;
 
-/// Whether a request has more than branches that prepare, so that it needs a plan.
+/// Whether a request needs a plan, because it has more than independent branches that prepare.
 pub(super) fn is_needed(request: &BeginTransaction) -> bool {
     let BeginTransaction { open, deadline_ms, input, ask, branches, .. } = request;
-    let is_more = |branch: &wire::Branch| {
+    let needs_plan = |branch: &wire::Branch| {
         // Without steps and input, there is nothing that the data of events could name.
         let outputs = || {
             let uses = template::uses(branch);
@@ -51,7 +55,7 @@ pub(super) fn is_needed(request: &BeginTransaction) -> bool {
         || deadline_ms.is_some()
         || input.is_some()
         || ask.is_some()
-        || branches.iter().any(is_more)
+        || branches.iter().any(needs_plan)
 }
 
 pub(super) fn kind(branch: &wire::Branch) -> BranchKind {
@@ -164,7 +168,7 @@ pub(super) fn uses(
 }
 
 fn check_input(used: &Use<'_>, input: Option<&Json>) -> Result<(), Problem> {
-    if used.is_optional || has(input, &used.name) {
+    if used.is_optional || has_value(input, &used.name) {
         return Ok(());
     }
     let Use { field, name, .. } = used;
@@ -191,7 +195,7 @@ pub(super) fn check_outputs(
     for Use { field, name, .. } in named.iter().filter(is_needed) {
         let output = outputs.iter().find(|(other, _)| other == name.root);
         let Some((_, Proof(output))) = output else { continue };
-        if !has(serde_json::from_str(output).ok().as_ref(), name) {
+        if !has_value(serde_json::from_str(output).ok().as_ref(), name) {
             let detail = format!("`{field}` uses {{{{{name}}}}}, which is missing from the output");
             return Err(Problem::new(&codes::MISSING_OUTPUT, detail));
         }
@@ -275,7 +279,8 @@ pub fn check_bodies(
         }
         for call in calls.all() {
             check_meaning(call, (input, &[]), Some(&content_type)).map_err(|why| {
-                unfit("body", &format!("{} {}", call.method, call.path), why).branch(&branch.name)
+                uncallable("body", &format!("{} {}", call.method, call.path), why)
+                    .branch(&branch.name)
             })?;
         }
     }
@@ -299,16 +304,16 @@ fn check_call(
     outputs: &[(String, Proof)],
 ) -> Result<(), Problem> {
     let line = || format!("{} {}", call.method, call.path);
-    check(call, input, outputs).map_err(|why| unfit(field, &line(), why))
+    check(call, input, outputs).map_err(|why| uncallable(field, &line(), why))
 }
 
-fn unfit(field: &str, text: &str, why: String) -> Problem {
+fn uncallable(field: &str, text: &str, why: String) -> Problem {
     let detail = format!("`{field}`, {text:?}, cannot be called with these values: {why}");
     let cure = "Send other values, or change the call. A body in JSON takes any text.";
     Problem::new(&codes::BAD_CALL, detail).cure(cure)
 }
 
-fn has(value: Option<&Json>, name: &Name<'_>) -> bool {
+fn has_value(value: Option<&Json>, name: &Name<'_>) -> bool {
     value.and_then(|value| name.value_in(value)).is_some()
 }
 

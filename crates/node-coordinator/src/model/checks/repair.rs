@@ -1,4 +1,7 @@
-//! Checks edits of the conditions and the time of a branch that is stuck because of them.
+//! Checks an operator's edit of a branch's `if`, `require` or time. These rules are normally fixed,
+//! but a branch whose rule fails when the run can no longer abort would stay stuck for ever. So
+//! they may change only while the branch is stuck because of them, and only to rules with which it
+//! can go on. `Rules::edit` calls this module.
 
 use handfast_core::{
     plan::Plan,
@@ -11,7 +14,8 @@ use handfast_wire as wire;
 use super::{plan, rules};
 use crate::model::{conditions::verdict, filling::Filling, requests::Present};
 
-/// The rules of a branch after an edit, if it may change them and does. What it leaves out stays.
+/// The rules of a branch after an edit; `None` unless the edit may change them and does. Rules that
+/// the edit leaves out stay as they are.
 pub(super) fn new_rules(present: &Present, at: Index, edit: &wire::Branch) -> Option<Rules> {
     let old = present.plan.rules(at)?;
     let given = rules::rules_of(&wire::Branch { act: None, ..edit.clone() })?;

@@ -1,4 +1,7 @@
-//! Rules for responses, and polling: from a request to a plan, and edits that add rules.
+//! Converts a request's rules for responses, and its `poll`, into their form in the plan. The rules
+//! say which responses of a service mean done, refused, retry or in progress. An operator can add
+//! rules to a branch whose service answers unexpectedly, and an edit of the calls must not lose the
+//! existing ones. The checks of new branches and of edits call this module.
 
 use handfast_core::{
     plan::{Call, Calls, Poll, Responses},
@@ -35,7 +38,8 @@ pub(crate) fn described(call: &Call) -> Option<wire::Responses> {
     Some(described)
 }
 
-/// Such headers of the do as an API's version or a tenant belong to its polls, too.
+/// The headers of a step's polls. They repeat those of its `do`, such as an API version or a
+/// tenant, except for the content type and the fence.
 fn poll_headers(act: &Call) -> Vec<(String, String)> {
     let is_of_do = |name: &str| {
         name.eq_ignore_ascii_case("content-type") || name.eq_ignore_ascii_case(Fence::HEADER)
@@ -123,9 +127,9 @@ pub(super) fn only_adds_rules(edit: &wire::Branch) -> bool {
     rest != *edit && rest == wire::Branch { name, resource, kind: edit.kind, ..Default::default() }
 }
 
-/// Keeps the rules and the polling of calls that an edit replaces, unless it has new ones. Losing
-/// them by accident would make a payment of a declined card.
-pub(super) fn keep(edited: &mut Work, edit: &wire::Branch, before: &Calls) {
+/// Keeps the rules and the polling of calls that an edit replaces, unless it has new ones. If they
+/// were lost by accident, a declined card could count as a payment.
+pub(super) fn keep_after_edit(edited: &mut Work, edit: &wire::Branch, before: &Calls) {
     let Work::Calls(calls) = edited else { return };
     let others = [(&mut calls.undo, &before.undo), (&mut calls.confirm, &before.confirm)];
     let others = others.into_iter().filter_map(|(new, old)| new.as_mut().zip(old.as_ref()));

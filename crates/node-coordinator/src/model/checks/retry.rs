@@ -1,4 +1,7 @@
-//! Retries of branches.
+//! Builds the retry policies of a branch from its `retry` and `undo_retry`, and checks their
+//! ranges. A policy (`Patience`) has the number of attempts, the backoff and the timeouts. The
+//! defaults differ: a step may give up and abort its run, but an undo or a delivery must be
+//! repeated until it succeeds. `plan.rs` calls this module for each branch.
 
 use handfast_core::{plan::Patience, retry};
 use handfast_node_base::problem::{Problem, codes};
@@ -35,12 +38,12 @@ pub(super) fn patience(
 ) -> Result<(Patience, Patience), Problem> {
     // A call must not end before the time that its statements were given.
     let given_ms = branch.statement_timeout_ms.max(branch.lock_timeout_ms).unwrap_or(0);
-    let over = |field, asked: Option<&Retry>, usual: Patience| match runs_function(branch) {
-        true => over(field, asked, of_function(usual, asked), WAIT_MS_MAX),
+    let policy = |field, asked: Option<&Retry>, usual: Patience| match runs_function(branch) {
+        true => with_overrides(field, asked, function_defaults(usual, asked), WAIT_MS_MAX),
         false => {
             let call_ms = usual.call_ms.max(given_ms);
             let within_ms = usual.within_ms.map(|ms| ms.max(given_ms));
-            over(field, asked, Patience { call_ms, within_ms, ..usual }, CALL_MS_MAX)
+            with_overrides(field, asked, Patience { call_ms, within_ms, ..usual }, CALL_MS_MAX)
         }
     };
     let wire::Branch { retry, undo_retry, .. } = branch;
@@ -48,18 +51,18 @@ pub(super) fn patience(
     match kind(branch) {
         BranchKind::Prepare if !is_called => Ok((Patience::STEP, DATABASE)),
         BranchKind::Prepare | BranchKind::Step if !must_succeed => Ok((
-            over("retry", retry.as_ref(), Patience::STEP)?,
-            over("undo_retry", undo_retry.as_ref(), Patience::UNTIL_DONE)?,
+            policy("retry", retry.as_ref(), Patience::STEP)?,
+            policy("undo_retry", undo_retry.as_ref(), Patience::UNTIL_DONE)?,
         )),
         BranchKind::Prepare | BranchKind::Step | BranchKind::Deliver => {
-            Ok((Patience::STEP, over("retry", retry.as_ref(), Patience::UNTIL_DONE)?))
+            Ok((Patience::STEP, policy("retry", retry.as_ref(), Patience::UNTIL_DONE)?))
         }
     }
 }
 
-/// The defaults of a function in a worker. What ends after some time has no limit of attempts,
+/// The defaults of a function in a worker. A policy with a time limit has no limit of attempts,
 /// which would end it much earlier.
-fn of_function(usual: Patience, asked: Option<&Retry>) -> Patience {
+fn function_defaults(usual: Patience, asked: Option<&Retry>) -> Patience {
     let call_ms = asked.and_then(|retry| retry.call_ms).unwrap_or(FUNCTION_MS);
     let within_ms = usual.within_ms.map(|_| FUNCTION_RETRIES_MS.saturating_add(call_ms));
     let is_timed = within_ms.is_some() || asked.is_some_and(|retry| retry.within_ms.is_some());
@@ -81,8 +84,8 @@ pub(super) fn checked_ms(field: &str, ms: Option<u64>) -> Result<Option<u64>, Pr
     in_range(field, ms, WAIT_MS_MAX)
 }
 
-/// The given values, and the defaults for the others.
-fn over(
+/// Checks the values that a request gives, and takes the others from `patience`.
+fn with_overrides(
     field: &str,
     asked: Option<&Retry>,
     mut patience: Patience,

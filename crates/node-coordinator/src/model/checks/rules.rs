@@ -1,6 +1,7 @@
-//! Waits, conditions, replies and the point of no return: from a request to a plan, and back.
-//!
-//! `handfast_saga` checks these fields, so that a request and a saga file get the same errors.
+//! Converts the *rules* of a branch between a request and the plan: its waits, conditions, list,
+//! time for a reply, and point of no return. The way back is needed because an added or edited
+//! branch is checked together with the stored ones. `handfast_saga` validates these fields, so that
+//! a request and a saga file get the same errors.
 
 use handfast_core::{
     plan::Terms,
@@ -13,6 +14,7 @@ use handfast_wire::{self as wire, BeginTransaction, OnRefusal, OnTimeout, When};
 
 use crate::model::requests::Begin;
 
+/// Converts an error of the saga checker into an error of the API.
 pub(super) fn problem(Fault { code, branch, detail, cure }: Fault) -> Problem {
     let problem = Problem::new(codes::find(code).unwrap_or(&codes::WRONG_WORK), detail);
     let problem = if cure.is_empty() { problem } else { problem.cure(cure) };

@@ -1,4 +1,7 @@
-//! Checks session branches: those that are added, and those that a transaction opens with.
+//! Checks *session* branches, whose SQL the application runs in its own database connection, as in
+//! XA. The node never sees their statements, so it checks only the name, and that the transaction
+//! is open and the resource supports sessions. `Rules::begin` calls this module for the sessions
+//! that a transaction opens with, and the API for those that are added later.
 
 use handfast_core::{transaction::Branch, work::Work};
 use handfast_node_base::{
@@ -11,8 +14,8 @@ use super::Rules;
 use crate::model::requests::Present;
 
 impl Rules {
-    /// A session branch that is added to an open transaction. `takes_sessions` is about its
-    /// resource.
+    /// Checks a session branch that is added to an open transaction. `takes_sessions` says whether
+    /// its resource supports sessions.
     pub(crate) fn add_session(
         &self,
         present: &Present,
@@ -34,7 +37,8 @@ impl Rules {
                 return Err(problem.cure("Add `\"open\": true`."));
             }
             let is_database = matches!(self.resources.get(resource), Some(BranchContent::Sql(_)));
-            let (resource, has_ask) = (resource.clone(), request.ask.is_some());
+            let resource = resource.clone();
+            let has_ask = request.ask.is_some();
             let session = self.session(name.clone(), resource, is_database, has_ask);
             request.branches.push(session.map_err(|problem| problem.branch(name))?);
         }

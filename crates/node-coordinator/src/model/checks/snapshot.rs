@@ -1,4 +1,6 @@
-//! Checks that a snapshot transaction only reads, and needs no record.
+//! Checks a transaction with the isolation `snapshot`, which reads several resources at one
+//! consistent moment. Such a transaction is answered at once and is never recorded, so it must not
+//! write, wait or lock. `Rules::begin` calls this check for every request.
 
 use handfast_node_base::problem::{Problem, codes};
 use handfast_wire::{self as wire, BeginTransaction, KeyOp, TransactionIsolation, Wait};

@@ -1,4 +1,7 @@
-//! Checks steps and deliveries at databases.
+//! Checks a saga's step or delivery that runs SQL at a database, and converts its `do` and `undo`
+//! into calls. Unlike a branch that prepares, such a step commits at once, and is reversed by its
+//! `undo`. `Rules::work` calls this module when a branch at a database has statements in `do` or
+//! `undo`.
 
 use handfast_core::plan::{Call, Calls};
 use handfast_node_base::problem::{Problem, codes};
@@ -7,7 +10,7 @@ use handfast_wire as wire;
 
 use super::{
     Rules,
-    calls::{check_kind, check_word, of_prepared, wrong},
+    calls::{check_kind, check_word, prepare_fields, wrong_work},
 };
 use crate::model::convert;
 
@@ -15,7 +18,7 @@ const CURE: &str =
     "At a database, write `do` and `undo` as `{\"sql\": [[\"text\", [parameters]]]}`.";
 
 /// Whether a branch has statements in place of a call.
-pub(super) fn is_one(branch: &wire::Branch) -> bool {
+pub(super) fn is_sql_step(branch: &wire::Branch) -> bool {
     [&branch.act, &branch.undo].into_iter().flatten().any(|call| call.sql.is_some())
 }
 
@@ -43,8 +46,8 @@ impl Rules {
             ("reply_within_ms", branch.reply_within_ms.is_some()),
         ];
         let odd = of_services.iter().find(|(_, is_there)| *is_there).map(|(field, _)| *field);
-        if let Some(field) = odd.or(of_prepared(branch).first().copied()) {
-            return wrong(format!("a step or delivery at a database has no `{field}`"), CURE);
+        if let Some(field) = odd.or(prepare_fields(branch).first().copied()) {
+            return wrong_work(format!("a step or delivery at a database has no `{field}`"), CURE);
         }
         check_kind(branch)?;
         if let Some(key) = &branch.order_key {
@@ -71,7 +74,7 @@ impl Rules {
         let is_request = !call.call.is_empty() || !call.headers.is_empty() || call.body.is_some();
         let Some(statements) = call.sql.clone().filter(|_| !is_request) else {
             let name = &branch.resource;
-            return wrong(format!("`{name}` is a database, and `{field}` is a request"), CURE);
+            return wrong_work(format!("`{name}` is a database, and `{field}` is a request"), CURE);
         };
         let timeouts = (
             self.timeout("statement_timeout_ms", branch.statement_timeout_ms)?,

@@ -1,4 +1,7 @@
-//! The trace context of the request that began a transaction (W3C Trace Context).
+//! Reads the W3C Trace Context (`traceparent` and `tracestate`) of the request or message that
+//! begins a transaction. The context is stored with the plan and sent with the transaction's calls,
+//! so that they appear in the caller's trace. It comes from outside, so an invalid part is dropped
+//! and never fails the request.
 
 use http::HeaderMap;
 
@@ -28,13 +31,13 @@ impl Trace {
     /// Reads the context of a message.
     #[doc(hidden)]
     pub fn of_texts(traceparent: Option<&str>, tracestate: Option<&str>) -> Self {
-        let with = |parent| Self { parent, state: state(tracestate.unwrap_or_default()) };
-        traceparent.and_then(parent).map(with).unwrap_or_default()
+        let with = |parent| Self { parent, state: checked_state(tracestate.unwrap_or_default()) };
+        traceparent.and_then(checked_parent).map(with).unwrap_or_default()
     }
 }
 
 /// Checks a `traceparent`. Of a later version, only the parts that this version knows are kept.
-fn parent(text: &str) -> Option<String> {
+fn checked_parent(text: &str) -> Option<String> {
     let parts: Vec<&str> = text.trim().split('-').collect();
     let is_hex = |part: &str, length: usize| {
         part.len() == length && part.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
@@ -60,7 +63,7 @@ fn parent(text: &str) -> Option<String> {
 }
 
 /// Checks a `tracestate`. If it is too long, entries are left out at the end, where the oldest are.
-fn state(text: &str) -> String {
+fn checked_state(text: &str) -> String {
     let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
     let mut state = String::new();
     for entry in entries {

@@ -1,4 +1,7 @@
-//! The results of steps and aborts as values: `ran(step)`, `refusal(step)`, and `reason`.
+//! Provides the values with which templates and conditions react to failures: `ran(step)`,
+//! `refusal(step)`, and the `reason` of an abort. A fallback step needs them to learn that an
+//! earlier step was refused, and a delivery with `when: aborted` to say why the run has failed.
+//! `Filling` adds them to the outputs of the branches.
 
 use handfast_core::{
     transaction::{Decision, Index, Known, Voted},
@@ -17,20 +20,22 @@ pub(super) fn values(known: &Known) -> Vec<(String, Proof)> {
     let rules = known.plan.iter().flat_map(|plan| &plan.terms.rules);
     for (at, _) in rules.clone().filter(|(_, rules)| rules.continues_on_refusal) {
         let name = &known.branches[usize::from(*at)].name;
-        let refusal = known.refusal(*at).map(|(code, message)| value(Some(name), code, message));
+        let refusal =
+            known.refusal(*at).map(|(code, message)| refusal_json(Some(name), code, message));
         values.push((refusal_name(name), refusal.unwrap_or_else(null)));
     }
     if let Some(Decision::Abort(reason)) = &known.decision
         && rules.clone().any(|(_, rules)| rules.on_abort)
     {
-        let (branch, refusal) = (reason.branch.as_ref(), &reason.refusal);
-        values.push((REASON.into(), value(branch, &refusal.code, &refusal.message)));
+        let branch = reason.branch.as_ref();
+        let refusal = &reason.refusal;
+        values.push((REASON.into(), refusal_json(branch, &refusal.code, &refusal.message)));
     }
     values
 }
 
-/// `None` if no branch uses the step, or while it may yet be done: conditions are also evaluated
-/// ahead of their turn.
+/// The value of `ran(step)`. It is `None` if no branch uses the step, or while the step may yet be
+/// done: conditions are also evaluated ahead of their turn.
 fn ran(known: &Known, at: Index) -> Option<(String, Proof)> {
     let is_used = known.plan.as_ref()?.branches.iter().any(|it| it.uses.contains(&at));
     let step = &known.branches[usize::from(at)];
@@ -40,7 +45,8 @@ fn ran(known: &Known, at: Index) -> Option<(String, Proof)> {
     (is_used && is_settled).then(|| (ran_name(&step.name), Proof(is_done.to_string())))
 }
 
-/// After an abort, any output or response may be missing. A delivery must leave all the same.
+/// Makes every missing output and response null. After an abort any of them may be missing, and a
+/// delivery must be sent all the same.
 pub(super) fn add_nulls(values: &mut Vec<(String, Proof)>, known: &Known) {
     values.retain(|(_, value)| !value.0.is_empty());
     let names = known.branches.iter().flat_map(|it| [it.name.clone(), response_name(&it.name)]);
@@ -48,7 +54,7 @@ pub(super) fn add_nulls(values: &mut Vec<(String, Proof)>, known: &Known) {
     values.extend(missing.into_iter().map(|name| (name, null())));
 }
 
-fn value(branch: Option<&String>, code: &str, message: &str) -> Proof {
+fn refusal_json(branch: Option<&String>, code: &str, message: &str) -> Proof {
     let text = Value::from(refusal_text(code, message));
     let mut json = json!({ "branch": branch, "code": code, "message": text }).to_string();
     // As text, so that no digit is lost.

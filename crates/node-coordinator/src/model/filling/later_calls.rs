@@ -1,8 +1,10 @@
-//! Finds calls that can never be made, while the run can still abort: they use an output that is
-//! null, or a part of one that was too long to be kept.
+//! Looks ahead for calls that can never be made, while the run can still abort. An undo, a confirm
+//! or a delivery must succeed, so it would be stuck if it used an output that is null, or a part of
+//! one that was too long to be kept. `Filling` runs these checks before a step is called, and
+//! `verdict` before the commit.
 //!
-//! Only these causes count. If a service's response lacks a field, the template is probably wrong,
-//! and so are the undos that an abort would need. An operator can edit such a call.
+//! Only these two causes count. If a service's response lacks a field, the template is probably
+//! wrong, and so are the undos that an abort would need; an operator can edit such a call.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -26,7 +28,7 @@ use super::Filling;
 use crate::model::{conditions::filled_time_ms, replies::missing_output};
 
 /// The part of a branch that cannot work, and why.
-type Unusable = (&'static str, String);
+type UnusablePart = (&'static str, String);
 
 impl Filling {
     /// Whether this is a delivery, and the run is not decided yet.
@@ -241,7 +243,7 @@ impl Filling {
         name == Name::INPUT || self.outputs.iter().any(|(known, _)| known == name)
     }
 
-    fn is_certainly_true(&self, condition: &str) -> Result<bool, Unusable> {
+    fn is_certainly_true(&self, condition: &str) -> Result<bool, UnusablePart> {
         let Ok(expression) = Expression::compile(condition) else { return Ok(false) };
         let reads = expression.reads();
         // A condition may ask whether an output is null.
@@ -256,7 +258,7 @@ impl Filling {
         }
     }
 
-    fn check_time(&self, time: &str) -> Result<(), Unusable> {
+    fn check_time(&self, time: &str) -> Result<(), UnusablePart> {
         let roots = Vec::from_iter(placeholders(time).flat_map(Placeholder::roots));
         if !roots.iter().any(|it| self.is_incomplete(it))
             || !roots.iter().all(|it| self.is_known(it))
@@ -267,7 +269,7 @@ impl Filling {
         text.and_then(|text| filled_time_ms(time, &text)).map(drop).map_err(|why| ("`until`", why))
     }
 
-    fn check_partial_list(&self, branch: Index) -> Result<(), Unusable> {
+    fn check_partial_list(&self, branch: Index) -> Result<(), UnusablePart> {
         match self.uses_partial_output(branch) {
             true => self.items(branch).map(drop).map_err(|why| ("list", why)),
             false => Ok(()),
@@ -281,7 +283,12 @@ impl Filling {
         }
     }
 
-    fn check_call(&self, branch: Index, field: &'static str, call: &Call) -> Result<(), Unusable> {
+    fn check_call(
+        &self,
+        branch: Index,
+        field: &'static str,
+        call: &Call,
+    ) -> Result<(), UnusablePart> {
         if self.uses_partial_output(branch) {
             return self.check_with(call, &self.outputs).map_err(|why| (field, why));
         }
@@ -302,7 +309,7 @@ impl Filling {
         lacking.map_or(Ok(()), |name| Err((field, format!("`{{{{{name}}}}}` is missing"))))
     }
 
-    fn refusal(&self, branch: Index, (part, why): Unusable) -> Refusal {
+    fn refusal(&self, branch: Index, (part, why): UnusablePart) -> Refusal {
         let name = self.names.get(usize::from(branch)).map_or("", String::as_str);
         let mut message = format!("the {part} of {name} could never work: {why}");
         let [nulls, partial] = [&self.null_outputs, &self.partial_outputs]

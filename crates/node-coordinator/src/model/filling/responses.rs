@@ -1,4 +1,8 @@
-//! The responses of services as values: `response(step)`, and the outputs of steps that are polled.
+//! Makes the HTTP responses of earlier steps available to templates, as `response(step)`. Only the
+//! parts of a response that the plan uses are recorded, which keeps the log small. A step that
+//! starts a job and is then polled has two bodies, its first response and the job's result, which
+//! this file merges into one output. `Filling` reads these values, and `model/responses.rs` asks
+//! what to record.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -23,13 +27,14 @@ use super::{Filling, has_undo_before_fallback};
 /// A longer header is not kept.
 const HEADER_BYTES_MAX: usize = 8 * 1024;
 /// The field that marks an object that is kept in part.
-const MARK: &str = "handfast.omitted";
+const OMITTED_FIELD: &str = "handfast.omitted";
 /// The field of a recorded response with its `Operation-Location`, if the polls go there.
 const OPERATION: &str = "operation";
 
 type Fields<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
 
-/// What templates can use besides the input and the outputs.
+/// The values that templates can use besides the input and the outputs: responses, the results of
+/// steps, and the gid.
 pub fn other_values(gid: &str, known: Option<&Known>) -> impl Iterator<Item = (String, Proof)> {
     let branches = move || known.into_iter().flat_map(|known| (0..).zip(&known.branches));
     let responses = branches().filter_map(move |(at, branch)| {
@@ -94,17 +99,18 @@ fn kept_headers<'a>(
     all: &BTreeMap<String, String>,
     names: impl Iterator<Item = &'a String>,
 ) -> Value {
-    let (mut kept, mut absent) = (serde_json::Map::new(), Vec::new());
+    let mut kept = serde_json::Map::new();
+    let mut absent = Vec::new();
     for name in names {
         match all.get(&name.to_ascii_lowercase()) {
             Some(value) if value.len() > HEADER_BYTES_MAX => {
-                _ = kept.insert(MARK.into(), true.into())
+                _ = kept.insert(OMITTED_FIELD.into(), true.into())
             }
             Some(value) => _ = kept.insert(name.clone(), value.as_str().into()),
             None => absent.push(name.as_str()),
         }
     }
-    if kept.contains_key(MARK) {
+    if kept.contains_key(OMITTED_FIELD) {
         kept.insert(ABSENT_FIELDS.into(), absent.into());
     }
     kept.into()
@@ -117,7 +123,7 @@ fn merged(preferred: &str, other: &str) -> String {
         (Ok(preferred), Ok(mut all)) => {
             all.extend(preferred);
             // The mark of an object that is kept in part must stay its first field.
-            let mark = all.remove(MARK).map(|_| "\"handfast.omitted\":true");
+            let mark = all.remove(OMITTED_FIELD).map(|_| "\"handfast.omitted\":true");
             let json = serde_json::to_string(&all).expect("its keys are texts");
             let comma = if mark.is_some() && !all.is_empty() { "," } else { "" };
             ["{", mark.unwrap_or_default(), comma, &json[1..]].concat()
@@ -209,7 +215,8 @@ impl Filling {
         }
         let named = paths.iter().filter(|path| path[0] == "headers").filter_map(|path| path.get(1));
         let headers = kept_headers(&response.headers(), named);
-        let (status, location) = (response.status(), response.location());
+        let status = response.status();
+        let location = response.location();
         let mut values = json!({ "status": status, "location": location, "headers": headers });
         // Beside a `Location`, nothing tells which of the two the poll's rules were written for.
         if begins_polling

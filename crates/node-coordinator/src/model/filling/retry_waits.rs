@@ -1,7 +1,8 @@
-//! Longer waits between the tries of a saga's function on the route.
-//!
-//! The SDKs store "10 attempts within 15 minutes", and a stored definition cannot change. With the
-//! usual waits those attempts are used up after a minute, so the node spreads them over the time.
+//! Lengthens the waits between the attempts of a saga's function that the node calls over HTTP (on
+//! a *route*, not in a worker). The SDKs store "10 attempts within 15 minutes", and a stored
+//! definition cannot change. With the usual backoff those attempts are used up after a minute, so
+//! the node spreads them over the whole time. `execution` sets the least wait before it makes a
+//! call, and adds it to a failed reply.
 
 use handfast_core::{
     plan::{Patience, Verb},
@@ -13,13 +14,13 @@ use handfast_node_base::platform::partition_host::Partition;
 use super::Filling;
 use crate::model::needs_mark;
 
-/// Whoever asks for fewer attempts wants a step to fail soon.
+/// A policy with fewer attempts is meant to fail soon, so its waits stay as they are.
 const ATTEMPTS_MIN: u32 = 10;
 /// The part of the time limit that the waits fill. The rest is for their jitter and the last try.
-const FILLED: f64 = 0.85;
+const WAITING_FRACTION: f64 = 0.85;
 
 impl Filling {
-    /// Sets the least wait after this try of a do.
+    /// Sets the least wait after this attempt of a `do`.
     pub(crate) fn spread_retries(
         &mut self,
         partition: &Partition<Transaction>,
@@ -41,10 +42,11 @@ impl Filling {
         self.least_wait_ms = wait_ms().unwrap_or(0);
     }
 
-    /// Adds the least wait to a reply that costs a try.
+    /// Adds the least wait to a reply that uses up an attempt.
     pub(crate) fn with_least_wait(&self, reply: Reply) -> Reply {
         let after_ms = u64::from(self.least_wait_ms);
-        let (may_be_done, is_worked_on) = (true, false);
+        let may_be_done = true;
+        let is_worked_on = false;
         Reply::RetryAfter(match reply {
             Reply::Unknown(detail) if after_ms > 0 => {
                 RetryAfter { detail, after_ms, may_be_done, is_worked_on }
@@ -62,7 +64,7 @@ impl Filling {
 fn least_wait_ms(patience: &Patience, tries: u32, spent_ms: u64) -> Option<u32> {
     let Patience { attempts, within_ms, first_ms, cap_ms, call_ms } = *patience;
     let waits = attempts.filter(|attempts| *attempts >= ATTEMPTS_MIN)? - 1;
-    let all_ms = within_ms? as f64 * FILLED;
+    let all_ms = within_ms? as f64 * WAITING_FRACTION;
     let is_usual = (first_ms, cap_ms) == (Patience::STEP.first_ms, Patience::STEP.cap_ms);
     if !is_usual || f64::from(waits) * cap_ms as f64 >= all_ms {
         return None;

@@ -1,4 +1,7 @@
-//! Whether an operator may restart an aborted run, and what speaks against it.
+//! Lists the objections to restarting an aborted saga as a new run with the same input. A restart
+//! can do harm, for example if a step was not undone, or if the abort was already announced. A bulk
+//! restart leaves out the runs with objections, while an operator who names a run overrides most of
+//! them. `api/tries/restart.rs` collects the objections, and the stored sagas act on them.
 
 use handfast_core::{
     plan::{Kind, RestartOf},
@@ -11,13 +14,13 @@ use handfast_wire as wire;
 use super::{has_step_without_undo, has_taken_signal, marked_starter};
 pub use crate::model::marked_calls::marked_route;
 
-/// An aborted run, as its holder has judged it for a restart.
+/// The result of checking an aborted run for a restart, at the node that holds the run.
 #[doc(hidden)]
 pub struct RestartCheck {
     pub known: Known,
-    /// The gravest first.
+    /// The gravest objection comes first.
     pub objections: Vec<Objection>,
-    /// Why the rule of tries lets no further try begin now.
+    /// Why no further try can begin now, such as an earlier try that is still being undone.
     pub refusal: Option<Problem>,
     /// The names of the deliveries that a restart cancels.
     pub cancelled: Vec<String>,
@@ -66,7 +69,7 @@ impl Objection {
         }
     }
 
-    /// Fails if it forbids even the restart of a run that an operator has named.
+    /// Fails if this objection forbids even the restart of a run that an operator has named.
     pub fn check(self, gid: &str) -> Result<(), Problem> {
         let (cause, cure) = match self {
             Self::NotASaga => {
@@ -92,7 +95,7 @@ pub fn restart_of(known: &Known) -> Option<&RestartOf> {
     known.plan.as_ref()?.terms.restart.as_deref()
 }
 
-/// `shown` is the same run, with its timeline.
+/// All objections to a restart of a run. `shown` is the API's view of the run, with its timeline.
 pub(crate) fn objections(
     known: &Known,
     live: &Live,

@@ -1,4 +1,6 @@
-//! Converts the state of one branch into the types of the API.
+//! Converts the state of one branch into the API's `BranchView`. It shows an operator how far the
+//! branch has come, what it last answered, and which calls it makes. The values of headers are left
+//! out, because they may be secrets. `view.rs` calls it for each branch of a transaction.
 
 use handfast_core::{
     plan::{Call, Calls, Kind, Plan, Verb},
@@ -37,7 +39,7 @@ pub(super) fn known(known: &Known, live: &Live, at: Index, id: String) -> Branch
             Some(Vote::Yes(proof)) => Some(proof),
             _ => None,
         };
-        place(&mut view, known, plan, at);
+        add_plan_fields(&mut view, known, plan, at);
         if let Some(rules) = plan.rules(at) {
             super::rules::add(&mut view, known, at, rules);
             view.items = super::items::view(known, live, at, &view.id);
@@ -74,7 +76,7 @@ fn state(state: BranchState) -> wire::BranchState {
     }
 }
 
-fn place(view: &mut BranchView, known: &Known, plan: &Plan, at: Index) {
+fn add_plan_fields(view: &mut BranchView, known: &Known, plan: &Plan, at: Index) {
     let Some(planned) = plan.branches.get(usize::from(at)) else { return };
     view.kind = match planned.kind {
         Kind::Prepare => BranchKind::Prepare,
@@ -152,7 +154,7 @@ pub(crate) fn add_calls(view: &mut Transaction, plan: &Plan) {
     }
 }
 
-/// The values of headers are left out: they may be secrets.
+/// The calls of a branch. The values of headers are left out: they may be secrets.
 fn calls(plan: &Plan, at: usize) -> Vec<CallView> {
     let Some(planned) = plan.branches.get(at) else { return Vec::new() };
     let Work::Calls(calls) = &planned.work else { return Vec::new() };
@@ -181,7 +183,8 @@ pub(super) fn each_call(kind: Kind, calls: &Calls) -> impl Iterator<Item = (Verb
         Kind::Step => (Verb::Do, Verb::Undo),
         Kind::Deliver => (Verb::Deliver, Verb::Undo),
     };
-    let (confirm, taken_back) = (calls.confirm.as_ref(), calls.undo.as_ref());
+    let confirm = calls.confirm.as_ref();
+    let taken_back = calls.undo.as_ref();
     let all = [(act, Some(&calls.act)), (Verb::Confirm, confirm), (undo, taken_back)];
     all.into_iter().filter_map(|(verb, call)| Some((verb, call?)))
 }

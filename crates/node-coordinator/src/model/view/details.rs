@@ -1,4 +1,7 @@
-//! The labels, the current steps and the last failures of a run, in the types of the API.
+//! Builds the details of a run for the API: its labels, the steps that it is at, and the last
+//! failure of each call. With them an operator can see where a run hangs without reading its
+//! timeline. The lists of transactions and the request for one run's details call this module, also
+//! for runs that are not in memory.
 
 use handfast_core::{
     machine::{Machine as _, Output},

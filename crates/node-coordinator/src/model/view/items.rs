@@ -1,4 +1,6 @@
-//! The items of a branch in the types of the API.
+//! Summarises the items of a branch with `for_each` for the API. A list may be long, so the view
+//! counts the items by state, and names only the first 100 that have failed. `branch.rs` adds this
+//! summary to the view of the branch.
 
 use handfast_core::transaction::{Index, ItemEnd, ItemIndex, Items, Known, Live};
 use handfast_participants::service::item_id;
@@ -10,9 +12,10 @@ use crate::model::functions::without_stack;
 /// The most failed items that a view lists.
 const FAILURES_MAX: usize = 100;
 
-/// `id` is that of the branch.
+/// The summary of a branch's items; `None` if it has none. `id` is the id of the branch.
 pub(super) fn view(known: &Known, live: &Live, at: Index, id: &str) -> Option<ItemsView> {
-    let (items, mut view) = (known.items(at)?, ItemsView::default());
+    let items = known.items(at)?;
+    let mut view = ItemsView::default();
     let failure = |index: ItemIndex| {
         let mut failure = FailedItem::default();
         (failure.index, failure.id) = (index.into(), item_id(&id, index));

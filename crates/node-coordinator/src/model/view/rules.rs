@@ -1,4 +1,6 @@
-//! Waits, conditions and the point of no return in the types of the API.
+//! Adds the *rules* of a branch to the API's view: its waits, conditions, list and point of no
+//! return. It also shows their results, so that an operator can see what a run waits for, or why a
+//! branch was skipped. `view.rs` and `branch.rs` call it for transactions whose plan has rules.
 
 use handfast_core::{
     rules::Rules,
@@ -22,7 +24,8 @@ fn waits(Wait { what, signal, since_ms, until_ms }: Wait, rules: Option<&Rules>)
         WaitsFor::Time => WaitingFor::Time,
         WaitsFor::Reply => WaitingFor::Reply,
     };
-    let (signal, signals) = (signal.map(String::from), rules.map(|rules| rules.signals.clone()));
+    let signal = signal.map(String::from);
+    let signals = rules.map(|rules| rules.signals.clone());
     wire::Waiting {
         branch: None,
         what,

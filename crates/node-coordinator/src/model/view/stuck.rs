@@ -1,4 +1,7 @@
-//! The branches of a transaction that wait for an operator, as a list shows them.
+//! Finds the *stuck* branches of a transaction, which wait for an operator because retries do not
+//! help. Lists and the table of troubles show each with its last answer, so that the cause is
+//! visible without opening the transaction. The answers are shortened, since a page may have
+//! hundreds of lines.
 
 use handfast_core::transaction::{Index, Known, KnownBranch, Live, Saved};
 use handfast_log::Entry;
@@ -10,6 +13,7 @@ use crate::model::functions::without_stack;
 /// Longest answer in a list, which may have hundreds of lines on a page.
 const ANSWER_BYTES_MAX: usize = 256;
 
+/// The state after these records. A record that cannot be read is skipped.
 pub(crate) fn saved(entries: &[Entry]) -> Saved {
     let mut saved = Saved::default();
     for record in entries.iter().filter_map(|entry| serde_json::from_str(&entry.body).ok()) {

@@ -1,4 +1,8 @@
-//! The timeline of a transaction: its records, and the calls that this process made.
+//! Builds the timeline of a transaction, from which an operator learns what has happened and when.
+//! Each record of the log becomes a line in plain words. The log does not have every attempt, so
+//! the calls that this process remembers are merged in by their times. The API adds the timeline
+//! when it shows one transaction, and dry runs use the same wording for the records that they would
+//! write.
 
 mod items;
 #[cfg(test)]
@@ -37,14 +41,14 @@ pub(crate) fn add_timeline(view: &mut wire::Transaction, entries: &[Entry]) {
         match &record {
             Record::ItemEnded { branch, item, end, declared: None, .. } => {
                 let is_first = item_lines.add((*branch, *end), *item, view.timeline.len());
-                view.timeline.extend(is_first.then(|| told(view, record).at(entry)));
+                view.timeline.extend(is_first.then(|| line_of_record(view, record).at(entry)));
                 continue;
             }
             Record::Decided { decision, case } => {
-                let reason = because(decision);
+                let reason = reason_of_abort(decision);
                 let results = case.iter().flat_map(|case| results(view, case, reason));
                 facts.results = results.map(|(name, fate)| (name.into(), fate.into())).collect();
-                let lines = case.as_ref().map(|case| ended(view, case, reason));
+                let lines = case.as_ref().map(|case| unrecorded_call_lines(view, case, reason));
                 view.timeline.extend(lines.into_iter().flatten().map(|line| line.at(entry)));
                 let undone = wire::TimelineEntry { committed: Some(false), ..Default::default() };
                 view.timeline.extend(reason.and_then(declared).map(|it| it.with(undone, entry)));
@@ -59,7 +63,7 @@ pub(crate) fn add_timeline(view: &mut wire::Transaction, entries: &[Entry]) {
             Record::Responded { response, .. } => facts.begins_polling = response.begins_polling,
             _ => {}
         }
-        view.timeline.push(told(view, record).with(facts, entry));
+        view.timeline.push(line_of_record(view, record).with(facts, entry));
     }
     // The tries and the time of a branch with items are those of no single call.
     for branch in view.branches.iter().filter(|branch| branch.for_each.is_some()) {
@@ -91,7 +95,7 @@ fn is_settled(state: BranchState) -> bool {
 }
 
 /// Why it was aborted, if it was.
-fn because(decision: &Decision) -> Option<&Reason> {
+fn reason_of_abort(decision: &Decision) -> Option<&Reason> {
     match decision {
         Decision::Commit => None,
         Decision::Abort(reason) => Some(reason),
@@ -150,12 +154,12 @@ impl Line {
 
 /// What the timeline would show of a record.
 pub(crate) fn dry_record(view: &wire::Transaction, record: Record) -> wire::DryRecord {
-    let Line { what, branch, detail, .. } = told(view, record);
+    let Line { what, branch, detail, .. } = line_of_record(view, record);
     wire::DryRecord { what: what.into(), branch, detail: detail.trim().into() }
 }
 
 /// Added if a branch was declared finished while it could still end by itself.
-const STILL_TOLD: &str = "; its outcome was unknown, and it is instructed to end that way";
+const STILL_INSTRUCTED: &str = "; its outcome was unknown, and it is instructed to end that way";
 
 const AGAINST: &str = "found finished against the decision";
 
@@ -168,7 +172,7 @@ fn found(committed: bool) -> &'static str {
 /// The detail if the caller's service confirmed the commit.
 const ASKED_BACK: &str = "its caller sent no commit or abort; its local transaction has committed";
 
-fn told(view: &wire::Transaction, record: Record) -> Line {
+fn line_of_record(view: &wire::Transaction, record: Record) -> Line {
     let name = |at: Index| view.branches.get(usize::from(at)).map(|branch| branch.name.clone());
     match record {
         Record::Delegated(case) => Line::all("delegated", view, &case),
@@ -180,14 +184,15 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
         Record::LateResult { branch, .. } => Line::of("late_result", name(branch), LATE_RESULT),
         Record::Resolved { branch, committed, open, reason } => {
             let (what, detail) = resolved(view, branch, committed, reason);
-            Line::of(what, name(branch), detail + if open { STILL_TOLD } else { "" })
+            Line::of(what, name(branch), detail + if open { STILL_INSTRUCTED } else { "" })
         }
         Record::Found { branch, committed, detail } => {
             Line::of(found(committed), name(branch), detail)
         }
         Record::Rerun { branch, reason } => Line::of("run again", name(branch), reason),
         Record::Begun { protocol, plan, .. } => {
-            let detail = protocol.map(|it| it.to_string()).or(plan.map(|it| planned(view, &it)));
+            let detail =
+                protocol.map(|it| it.to_string()).or(plan.map(|it| describe_plan(view, &it)));
             Line::of("begun", None, detail.unwrap_or_default())
         }
         Record::Added(branch) | Record::AddedWith { branch, .. } => added(view, branch),
@@ -213,7 +218,7 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
         Record::Failed { failure } => Line::of("failed", name(failure.branch), ""),
         Record::Restarted { next, reason } => restarted(&next.gid, &reason),
         Record::Finished => Line::of("finished", None, ""),
-        Record::Listed { .. } | Record::ItemEnded { .. } => items::told(view, record),
+        Record::Listed { .. } | Record::ItemEnded { .. } => items::line_of_record(view, record),
         Record::Reached { branch }
         | Record::Skipped { branch, .. }
         | Record::Waiting { branch, .. }
@@ -224,7 +229,7 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
         | Record::Responded { branch, .. }
         | Record::Refused { branch, .. }
         | Record::Rescheduled { branch, .. } => {
-            about(view, branch, |it| waits::describe(it, record))
+            line_by_rules(view, branch, |it| waits::describe(it, record))
         }
     }
 }
@@ -240,24 +245,24 @@ fn done(view: &wire::Transaction, branch: Index) -> (&'static str, CallKind) {
 }
 
 /// The line of a branch, whose rules say what a record means.
-fn about(
+fn line_by_rules(
     view: &wire::Transaction,
     at: Index,
-    say: impl FnOnce(&wire::BranchView) -> waits::KindAndDetail,
+    describe: impl FnOnce(&wire::BranchView) -> waits::KindAndDetail,
 ) -> Line {
     let branch = view.branches.get(usize::from(at));
-    let (what, detail) = branch.map(say).unwrap_or_default();
+    let (what, detail) = branch.map(describe).unwrap_or_default();
     Line::of(what, branch.map(|branch| branch.name.clone()), detail)
 }
 
 fn added(view: &wire::Transaction, Branch { name, resource, planned }: Branch) -> Line {
-    let place = place(view, &planned, "", resource.is_empty());
+    let place = describe_branch(view, &planned, "", resource.is_empty());
     let at = if resource.is_empty() { resource } else { format!(" at {resource}") };
     Line::of("added", Some(name), place + &at)
 }
 
 fn decided(view: &wire::Transaction, decision: &Decision, case: Option<&Case>) -> Line {
-    let all = case.map(|case| fates(view, case, because(decision))).unwrap_or_default();
+    let all = case.map(|case| fates(view, case, reason_of_abort(decision))).unwrap_or_default();
     match decision {
         Decision::Commit => Line::of("decided to commit", None, with_decider(case, all)),
         Decision::Abort(reason) => {
@@ -270,24 +275,28 @@ fn decided(view: &wire::Transaction, decision: &Decision, case: Option<&Case>) -
 
 /// Lines for calls before the decision that have no record of their own: votes of branches that
 /// prepare, and steps that are not done.
-fn ended(view: &wire::Transaction, case: &Case, reason: Option<&Reason>) -> Vec<Line> {
-    let line = |(branch, told): (&wire::BranchView, &CaseBranch)| {
-        let tried = told.tried?;
-        let line = Line::of(fate(branch, told, reason)?, Some(branch.name.clone()), "");
-        Some(match not_done(branch, told, reason) {
+fn unrecorded_call_lines(
+    view: &wire::Transaction,
+    case: &Case,
+    reason: Option<&Reason>,
+) -> Vec<Line> {
+    let line = |(branch, at_decision): (&wire::BranchView, &CaseBranch)| {
+        let tried = at_decision.tried?;
+        let line = Line::of(fate(branch, at_decision, reason)?, Some(branch.name.clone()), "");
+        Some(match not_done(branch, at_decision, reason) {
             // No call was made.
             Some(NotDone::NotCalled) => line,
             // The calls did not show whether it is done; an operator declared it.
             Some(NotDone::Declared) => {
-                Line { what: "not known to be done", ..line }.after(asked(branch), Some(tried))
+                Line { what: "not known to be done", ..line }.after(first_call(branch), Some(tried))
             }
-            _ => line.after(asked(branch), Some(tried)),
+            _ => line.after(first_call(branch), Some(tried)),
         })
     };
     view.branches.iter().zip(&case.branches).filter_map(line).collect()
 }
 
-fn asked(branch: &wire::BranchView) -> CallKind {
+fn first_call(branch: &wire::BranchView) -> CallKind {
     match branch.kind {
         BranchKind::Step => CallKind::Do,
         _ if is_reservation(branch) => CallKind::Try,
@@ -307,18 +316,20 @@ fn results<'a>(
     reason: Option<&'a Reason>,
 ) -> impl Iterator<Item = (&'a str, &'static str)> {
     let branches = view.branches.iter().zip(&case.branches);
-    branches.filter_map(move |(branch, told)| Some((&*branch.name, fate(branch, told, reason)?)))
+    branches.filter_map(move |(branch, at_decision)| {
+        Some((&*branch.name, fate(branch, at_decision, reason)?))
+    })
 }
 
 /// The state of a branch at the decision. A delivery has none, and a step has other words, because
 /// it does not vote.
 fn fate(
     branch: &wire::BranchView,
-    told: &CaseBranch,
+    at_decision: &CaseBranch,
     reason: Option<&Reason>,
 ) -> Option<&'static str> {
     let is_step = branch.kind == BranchKind::Step;
-    Some(match (told.vote, not_done(branch, told, reason)) {
+    Some(match (at_decision.vote, not_done(branch, at_decision, reason)) {
         _ if branch.kind == BranchKind::Deliver => return None,
         _ if branch.skipped.is_some() => "skipped",
         _ if branch.refusal.is_some() => "refused",
@@ -342,11 +353,12 @@ fn fate(
 /// Why a branch of an aborted transaction is not done, if it is not.
 fn not_done(
     branch: &wire::BranchView,
-    told: &CaseBranch,
+    at_decision: &CaseBranch,
     reason: Option<&Reason>,
 ) -> Option<NotDone> {
-    let reason = reason.filter(|_| told.vote == Voted::No)?;
-    let (is_called, is_tried) = (!branch.calls.is_empty(), told.tried.is_some());
+    let reason = reason.filter(|_| at_decision.vote == Voted::No)?;
+    let is_called = !branch.calls.is_empty();
+    let is_tried = at_decision.tried.is_some();
     Some(NotDone::of(&branch.name, Some(reason), is_called, is_tried))
 }
 
@@ -357,8 +369,8 @@ fn is_reservation(branch: &wire::BranchView) -> bool {
 /// How a branch has applied the decision.
 fn applied(view: &wire::Transaction, at: Index) -> (&'static str, CallKind) {
     let branch = view.branches.get(usize::from(at));
-    let (kind, is_reserved) =
-        (branch.map(|branch| branch.kind), branch.is_some_and(is_reservation));
+    let kind = branch.map(|branch| branch.kind);
+    let is_reserved = branch.is_some_and(is_reservation);
     let aborts = view.reason.is_some();
     match (kind, aborts, is_reserved) {
         (Some(BranchKind::Deliver), ..) => ("delivered", CallKind::Deliver),
@@ -373,7 +385,7 @@ fn applied(view: &wire::Transaction, at: Index) -> (&'static str, CallKind) {
 /// Adds the calls that only this process remembers.
 pub(crate) fn add_attempts(view: &mut wire::Transaction, attempts: &[Attempt]) {
     let records = std::mem::take(&mut view.timeline);
-    let asked = attempts.iter().map(|attempt| asked_then(view, attempt)).collect();
+    let asked = attempts.iter().map(|attempt| attempt_line(view, attempt)).collect();
     view.timeline = merged(records, asked);
 }
 
@@ -393,7 +405,8 @@ fn merged(
 fn with_steps_back(
     lines: Vec<wire::TimelineEntry>,
 ) -> impl Iterator<Item = (usize, wire::TimelineEntry)> {
-    let (mut steps_back, mut before_ms) = (0, 0);
+    let mut steps_back = 0;
+    let mut before_ms = 0;
     lines.into_iter().map(move |line| {
         steps_back += usize::from(line.at_ms < before_ms);
         before_ms = line.at_ms;
@@ -401,7 +414,7 @@ fn with_steps_back(
     })
 }
 
-fn asked_then(view: &wire::Transaction, attempt: &Attempt) -> wire::TimelineEntry {
+fn attempt_line(view: &wire::Transaction, attempt: &Attempt) -> wire::TimelineEntry {
     // Asking back belongs to no branch.
     let branch = view.branches.get(usize::from(attempt.branch));
     let branch = branch.filter(|_| attempt.call != CallKind::Ask);
@@ -447,14 +460,20 @@ fn resolved(
 }
 
 /// The plan as text: `open; step book; prepare seat after book`.
-fn planned(view: &wire::Transaction, plan: &Plan) -> String {
+fn describe_plan(view: &wire::Transaction, plan: &Plan) -> String {
     let open = plan.terms.open.then(|| String::from("open"));
     let parts = plan.branches.iter().zip(&view.branches);
-    let parts = parts.map(|(planned, branch)| place(view, planned, &branch.name, branch.wait));
+    let parts =
+        parts.map(|(planned, branch)| describe_branch(view, planned, &branch.name, branch.wait));
     open.into_iter().chain(parts).collect::<Vec<_>>().join("; ")
 }
 
-fn place(view: &wire::Transaction, planned: &Planned, name: &str, is_wait: bool) -> String {
+fn describe_branch(
+    view: &wire::Transaction,
+    planned: &Planned,
+    name: &str,
+    is_wait: bool,
+) -> String {
     let kind = match planned.kind {
         Kind::Step if is_wait => "wait",
         Kind::Prepare if planned.work.is_session() => "session",

@@ -1,4 +1,7 @@
-//! The values of a transaction: its input, and its calls as they are sent.
+//! Adds a transaction's input to its view, and its calls with their templates filled in. An
+//! operator can then see what a service gets, or which value is missing. The filled calls are not
+//! stored, so they are computed again from the plan and the outputs. Only operators may see the
+//! input, so the API adds these values in a separate step.
 
 use handfast_core::{
     plan::{Call, Plan, Verb},
@@ -55,8 +58,8 @@ pub(crate) fn add_values(view: &mut Transaction, known: &Known, live: &Live) {
     }
 }
 
-/// The calls of a branch with items are shown for the first that has failed, or else for the first.
-/// Adds its values, and returns its place.
+/// Chooses the item whose calls are shown: the first that has failed, or else the first of all.
+/// Adds its values to `outputs`, and returns its index.
 fn shown_item(
     branch: &mut BranchView,
     items: Option<&Items>,

@@ -1,4 +1,7 @@
-//! The message that a call becomes.
+//! Builds the broker's message for a call, with the id, key and headers by which receivers drop
+//! duplicates and send replies. `Publisher` calls it for each attempt. This file also gives an
+//! upper bound of the message's size, so that a message that is too large is refused before the
+//! commit.
 
 use handfast_brokers::{Broker, Outgoing};
 use handfast_core::plan::Call;
@@ -11,7 +14,7 @@ pub(crate) const ORDER_KEY: &str = "handfast-order-key";
 /// Room for the id, the key and the headers that are added when a message leaves.
 const ADDED_BYTES_MAX: usize = 3 * 1024;
 
-/// At least the size of the message that a call becomes.
+/// An upper bound of the size of the message that a call becomes, in bytes.
 pub(crate) fn size(call: &Call) -> usize {
     let headers = call.headers.iter().map(|(name, value)| name.len() + value.len());
     let body = MessageForm::split(&call.body).map_or(call.body.len(), |(form, event)| {
@@ -27,7 +30,8 @@ pub(crate) fn has_key(call: &Call) -> bool {
     MessageForm::split(&call.body).is_some_and(|(form, _)| form.key.is_some())
 }
 
-/// A command comes with what its receiver needs to reply, and with the destination for that.
+/// The message for a call. For a saga's step, `command` has the data that its receiver needs to
+/// reply, and the destination for the reply.
 pub(super) fn outgoing(
     mut call: ServiceCall,
     command: Option<(LaterReply, &str)>,

@@ -1,4 +1,7 @@
-//! Reads the reply to a command.
+//! Parses the message with which a service replies to a *command*, which is a saga's step that was
+//! sent through a broker. The headers name the transaction and the branch, and say whether the step
+//! is done or refused. Anything unclear is an error, since a wrong guess could count a step as
+//! done. `api/replies.rs` calls this for each message at the broker's destination for replies.
 
 use handfast_brokers::Incoming;
 use handfast_wire::{RawJson, ReplyOp, ReplyResult, SendReply};
@@ -9,7 +12,8 @@ use handfast_wire::{RawJson, ReplyOp, ReplyResult, SendReply};
 /// Why it cannot be read. Nothing is guessed, for a step might count as done.
 pub(crate) fn read_reply(message: &Incoming) -> Result<(&str, SendReply), String> {
     let header = |name| message.header(name).ok_or_else(|| format!("it has no header `{name}`"));
-    let (gid, branch) = (header("Handfast-Transaction")?, header("Handfast-Branch")?.into());
+    let gid = header("Handfast-Transaction")?;
+    let branch = header("Handfast-Branch")?.into();
     // A command has the headers of its reply, and would pass for it.
     if message.header("Handfast-Reply-To").is_some() {
         return Err("it has the header `Handfast-Reply-To`, so it is a command".into());

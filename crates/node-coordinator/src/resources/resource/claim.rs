@@ -1,4 +1,8 @@
-//! Claims one resource: by a session, by an epoch, or, as a share, by reading the owner's claim.
+//! Takes and renews the node's *claim* on a resource, which keeps out a second node of the same
+//! cluster. Two such nodes would roll back each other's prepared branches. A single node claims
+//! with a database session, the owner (leader) of a cluster with its epoch, and a share (partition)
+//! only reads and checks the owner's claim. `lifecycle/claims.rs` renews the claims regularly, and
+//! a call or a probe does so if the claim is old.
 
 use std::time::Instant;
 
@@ -8,23 +12,23 @@ use handfast_participants::{
     Claim, Epoch, EpochClaim, Finding, InDoubt, Level, Preparer, Unreachable,
 };
 
-use super::{Resource, within};
+use super::{Resource, with_probe_timeout};
 
 /// Most attempts of one claim by epoch. Each but the last finds epochs that it may replace.
 const EPOCH_TRIES: usize = 4;
 
 impl Resource {
-    /// Claims it for this node, or renews the claim.
+    /// Claims the resource for this node, or renews the claim.
     pub(crate) async fn claim(&self) -> Result<(), Unreachable> {
         self.claim_now(&self.claiming.lock().await).await
     }
 
     pub(super) async fn claim_now(
         &self,
-        _one: &tokio::sync::MutexGuard<'_, ()>,
+        _claiming: &tokio::sync::MutexGuard<'_, ()>,
     ) -> Result<(), Unreachable> {
         let since = Instant::now();
-        let was_ours = self.seen().claimed.is_some();
+        let was_ours = self.probed().claimed.is_some();
         let members = self.role.ownership().members();
         if let Some((members, sharing)) = members.zip(self.participant.sharing()) {
             sharing.know_epochs(members.spread.map().last_epoch);
@@ -32,25 +36,26 @@ impl Resource {
         let is_share = matches!(self.role.ownership().role(), ClusterRole::Share(_));
         let claim = match self.role.ownership().epoch() {
             Some(_) if is_share => self.read_claim(was_ours).await?,
-            None => within(self.participant.claim()).await?,
+            None => with_probe_timeout(self.participant.claim()).await?,
             Some(epoch) => self.claim_epoch(epoch, was_ours).await?,
         };
         let is_ours = claim == Claim::Ours;
         // A service has nothing to report here, and need not answer before its first call.
         let is_first = is_ours && !was_ours && !self.can.takes_calls && !self.is_at_owner();
         if is_first || self.role.ownership().is_news(&self.name, &claim) {
-            let found = self.check_start().await?;
+            let found = self.check_for_unknown_start().await?;
             self.role.ownership().told(&self.name, claim, found.server, was_ours);
         }
         if is_ours {
-            self.seen().claimed = Some(since);
+            self.probed().claimed = Some(since);
         }
         Ok(())
     }
 
-    /// Fences the node if a start has worked here that its log does not know.
-    async fn check_start(&self) -> Result<InDoubt, Unreachable> {
-        let mut found = within(self.participant.in_doubt()).await?;
+    /// Fences the node if the resource was used by a start of the node that the log does not know.
+    /// Returns the branches that are prepared there.
+    async fn check_for_unknown_start(&self) -> Result<InDoubt, Unreachable> {
+        let mut found = with_probe_timeout(self.participant.in_doubt()).await?;
         let mut known = 0;
         // The start may be that of a share which has joined a moment ago.
         while let Some(sharing) = self.role.ownership().members().and(self.participant.sharing())
@@ -62,7 +67,7 @@ impl Resource {
                 break;
             }
             sharing.know_epochs(known);
-            found = within(self.participant.in_doubt()).await?;
+            found = with_probe_timeout(self.participant.in_doubt()).await?;
         }
         if let Some(later) = found.later {
             // It may be that of a successor.
@@ -79,12 +84,14 @@ impl Resource {
         let ownership = self.role.ownership();
         let mut known_epoch = None;
         loop {
-            let told = self.participant.preparer(branch.clone()).await?;
+            let preparer = self.participant.preparer(branch.clone()).await?;
             let sharing = ownership.members().and(self.participant.sharing());
-            let Some(sharing) = sharing.filter(|_| told == Preparer::Node) else { return Ok(told) };
+            let Some(sharing) = sharing.filter(|_| preparer == Preparer::Node) else {
+                return Ok(preparer);
+            };
             let map = ownership.confirmed_map().await.map_err(|why| Unreachable(why.line()))?;
             if known_epoch.replace(map.last_epoch) == Some(map.last_epoch) {
-                return Ok(told);
+                return Ok(preparer);
             }
             sharing.know_epochs(map.last_epoch);
         }
@@ -94,14 +101,14 @@ impl Resource {
     async fn claim_epoch(&self, ours: Epoch, was_ours: bool) -> Result<Claim, Unreachable> {
         if !was_ours && self.can.keeps_claims {
             // First, because a node with a wrong store must leave no trace.
-            self.check_start().await?;
+            self.check_for_unknown_start().await?;
         }
         let mut replaces = Vec::new();
         for _ in 0..EPOCH_TRIES {
             if self.role.ownership().is_fenced() {
                 break;
             }
-            match within(self.participant.claim_epoch(ours, replaces.clone())).await? {
+            match with_probe_timeout(self.participant.claim_epoch(ours, replaces.clone())).await? {
                 EpochClaim::Ours => return Ok(Claim::Ours),
                 EpochClaim::Session(holder) => return Ok(Claim::Others(holder)),
                 EpochClaim::Others(others) => {
@@ -115,33 +122,34 @@ impl Resource {
         Err(Unreachable("it is claimed by another owner".into()))
     }
 
-    /// Checks that the store knows whoever has claimed the resource. That owner need not live.
+    /// A share's claim: checks that the store knows the owner that has claimed the resource. That
+    /// owner need not be alive.
     async fn read_claim(&self, was_ours: bool) -> Result<Claim, Unreachable> {
         let Some(sharing) = self.participant.sharing() else { return Ok(Claim::Ours) };
         if !was_ours && self.can.keeps_claims {
-            self.check_start().await?;
+            self.check_for_unknown_start().await?;
         }
-        let kept = match within(sharing.read_claim()).await? {
+        let claims = match with_probe_timeout(sharing.read_claim()).await? {
             EpochClaim::Ours => Vec::new(),
             EpochClaim::Session(holder) => return Ok(Claim::Others(holder)),
-            EpochClaim::Others(kept) => kept,
+            EpochClaim::Others(claims) => claims,
         };
-        let known = self.seen().owners.clone();
-        for owner in kept.iter().filter(|one| !known.contains(&(one.number, one.id))) {
+        let known = self.probed().owners.clone();
+        for owner in claims.iter().filter(|one| !known.contains(&(one.number, one.id))) {
             self.role.ownership().check_earlier(&self.name, *owner).await?;
         }
-        self.seen().owners = kept.iter().map(|owner| (owner.number, owner.id)).collect();
+        self.probed().owners = claims.iter().map(|owner| (owner.number, owner.id)).collect();
         Ok(Claim::Ours)
     }
 
-    /// Whether a share reaches it only through the owner, who may be away.
+    /// Whether a share reaches the resource only through the owner, which may be unavailable.
     pub(crate) fn is_at_owner(&self) -> bool {
         matches!(self.receiver, Some(super::MessageReceiver::RemoteStore(_)))
     }
 
     /// The warning about a shard that does not show the owner's claim, and so has only one floor.
     pub(crate) async fn old_shard(&self) -> Option<Finding> {
-        let is_shard = self.seen().peer.is_some();
+        let is_shard = self.probed().peer.is_some();
         let sharing =
             self.role.ownership().members().and(self.participant.sharing().filter(|_| is_shard))?;
         self.claim().await.ok()?;

@@ -1,4 +1,7 @@
-//! Workers as a participant that takes only calls.
+//! Implements `Participant` for `Workers`, because every resource in the node's table needs one.
+//! Calls of functions do not pass through this trait: `execution` adds them to the workers' queue
+//! directly. So this implementation only refuses two-phase commit, and reports that the resource is
+//! never down.
 
 use std::time::Duration;
 
@@ -28,7 +31,8 @@ impl Participant for Workers {
     }
 
     fn prepare(&self, _: Branch, _: Work, _: Duration) -> Pending<'_, Prepared> {
-        let (code, message) = (codes::WRONG_WORK.name.into(), ONLY_FUNCTIONS.into());
+        let code = codes::WRONG_WORK.name.into();
+        let message = ONLY_FUNCTIONS.into();
         Box::pin(async { Prepared::no(Refusal { code, message, cause: Cause::Request }) })
     }
 

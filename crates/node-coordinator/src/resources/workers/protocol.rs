@@ -1,4 +1,8 @@
-//! The requests of workers and their responses, as `docs/internals/workers.md` explains them.
+//! The JSON types of the protocol between workers and the node. A *worker* is a process of the user
+//! that runs the functions of sagas. It repeats one request, [`WorkerPoll`], which reports results,
+//! renews the leases of running functions and takes new calls, and it gets [`WorkerOrders`] back.
+//! The list of workers for operators is here too, and `docs/internals/workers.md` explains the
+//! rules.
 
 use std::collections::BTreeMap;
 

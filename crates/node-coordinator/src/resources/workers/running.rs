@@ -1,4 +1,7 @@
-//! Whether the functions of a run may still be running.
+//! Tells other parts of the coordinator whether a worker may still be running a function of a run.
+//! A function can outlive its call, for example after a timeout or a restart of the node. The locks
+//! of transactions ask this before they are released, and the backlog asks before it moves a run
+//! out of memory.
 
 use super::Workers;
 

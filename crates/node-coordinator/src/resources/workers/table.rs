@@ -1,7 +1,11 @@
-//! The calls that wait for workers, and the leases of their attempts.
+//! Decides which worker gets which call of a function, and tracks the lease of each attempt. It
+//! keeps an undo from running beside its `do`, and ends a call whose worker has died or hangs. It
+//! has no clock and does no I/O, so that it can be simulated: `Workers` calls
+//! [`CallTable::advance_clock`], and carries out [`CallTable::take_changes`].
 //!
-//! It has no clock and does no I/O: time passes by [`CallTable::pass`], and what others must do is
-//! left in [`CallTable::changes`]. `docs/internals/workers.md` states its rules.
+//! The table is only in memory, so a restart, a take-over or the move of a block (hash slot) begins
+//! a new *term*. For one lease's time, workers can then *attach* the attempts that they still run
+//! from an earlier term; `docs/internals/workers.md` states all rules.
 
 mod losses;
 mod queues;
@@ -18,11 +22,11 @@ use std::{
 
 use self::{
     queues::Queues,
-    run::{CallsOfRun, FunctionAttempt, KEPT, OVERDUE_MAX, Standing, Time},
+    run::{AttemptState, CallsOfRun, FunctionAttempt, KEPT_RESULT_TIME, OVERDUE_MAX, RunClock},
 };
 pub(crate) use self::{
     queues::{ReadyCall, TakeLimits},
-    run::{CallEnding, FunctionCall, Purpose, Serial, StopReason},
+    run::{AttemptId, CallEnding, FunctionCall, Purpose, StopReason},
 };
 
 /// Most attempts of one branch that attach after a start.
@@ -35,8 +39,9 @@ pub(crate) struct CallLease {
     /// The id of the branch or item.
     pub(crate) branch: Arc<str>,
     pub(crate) is_undo: bool,
-    pub(crate) serial: Serial,
-    /// It tells the other shares that the worker runs a suspect.
+    pub(crate) serial: AttemptId,
+    /// Whether the call is suspected of killing its workers. From the lease, other nodes learn that
+    /// the worker runs such a call.
     pub(crate) is_suspect: bool,
 }
 
@@ -67,7 +72,7 @@ pub(crate) enum Renewal {
     Lost,
 }
 
-/// What the owner of the table has to pass on.
+/// The events that `Workers` has to pass on to waiting calls and requests.
 pub(crate) struct Changes<C, R> {
     pub(crate) ended: Vec<(C, CallEnding<R>)>,
     pub(crate) ready: Vec<ReadyCall>,
@@ -86,10 +91,11 @@ impl<C, R> Default for Changes<C, R> {
 struct Term {
     id: u64,
     /// Until then, attempts of an earlier term may still attach.
-    unsure_until: u64,
+    attach_until: u64,
 }
 
-/// `C` is whoever waits for a call, and `R` the result of a function.
+/// The calls and attempts of one resource. `C` is the task that waits for a call, and `R` is the
+/// result of a function.
 pub(crate) struct CallTable<C, R> {
     lease_ms: u64,
     now: u64,
@@ -98,9 +104,9 @@ pub(crate) struct CallTable<C, R> {
     terms: Vec<Term>,
     runs: HashMap<Arc<str>, CallsOfRun<C, R>>,
     /// The runs that time can change. Calls that only wait for a worker cost nothing.
-    timed: BTreeSet<Arc<str>>,
+    timed_runs: BTreeSet<Arc<str>>,
     /// The runs with an overdue or suspect attempt. Every request for calls reads them.
-    sick: BTreeSet<Arc<str>>,
+    troubled_runs: BTreeSet<Arc<str>>,
     /// The attempts that have attached while their calls were not in the table.
     unclaimed: Vec<CallLease>,
     queues: Queues,
@@ -115,10 +121,10 @@ impl<C, R> CallTable<C, R> {
             now: 0,
             count: 0,
             block_of,
-            terms: vec![Term { id: term, unsure_until: lease_ms }; 256],
+            terms: vec![Term { id: term, attach_until: lease_ms }; 256],
             runs: HashMap::new(),
-            timed: BTreeSet::new(),
-            sick: BTreeSet::new(),
+            timed_runs: BTreeSet::new(),
+            troubled_runs: BTreeSet::new(),
             unclaimed: Vec::new(),
             queues: Queues::default(),
             changes: Changes::default(),
@@ -129,7 +135,7 @@ impl<C, R> CallTable<C, R> {
         self.now
     }
 
-    pub(crate) fn changes(&mut self) -> Changes<C, R> {
+    pub(crate) fn take_changes(&mut self) -> Changes<C, R> {
         std::mem::take(&mut self.changes)
     }
 
@@ -139,15 +145,15 @@ impl<C, R> CallTable<C, R> {
 
     /// Begins a term for blocks that have come from another node.
     pub(crate) fn begin_term(&mut self, blocks: impl Iterator<Item = u8>, id: u64) {
-        let term = Term { id, unsure_until: self.now + self.lease_ms };
+        let term = Term { id, attach_until: self.now + self.lease_ms };
         blocks.for_each(|block| self.terms[usize::from(block)] = term);
     }
 
     /// Drops the calls of runs that have left, without an ending.
     pub(crate) fn forget(&mut self, has_left: impl Fn(&str) -> bool) {
         self.runs.retain(|gid, _| !has_left(gid));
-        self.timed.retain(|gid| !has_left(gid));
-        self.sick.retain(|gid| !has_left(gid));
+        self.timed_runs.retain(|gid| !has_left(gid));
+        self.troubled_runs.retain(|gid| !has_left(gid));
         self.queues.forget(has_left);
     }
 
@@ -163,11 +169,11 @@ impl<C, R> CallTable<C, R> {
 
     /// Keeps a result for the next do of a branch, while the run has calls and for a while after.
     pub(crate) fn keep(&mut self, gid: &Arc<str>, branch: Arc<str>, result: R) {
-        let serial = self.next_serial(gid, KEPT);
+        let serial = self.next_serial(gid, KEPT_RESULT_TIME);
         let mut attempt =
             FunctionAttempt::new(branch, false, serial, Arc::default(), self.time(gid));
         attempt.result = Some(result);
-        attempt.keep_on(self.time(gid));
+        attempt.renew_kept_result(self.time(gid));
         self.runs.entry(Arc::clone(gid)).or_default().attempts.push(attempt);
         self.settle(gid);
     }
@@ -175,7 +181,8 @@ impl<C, R> CallTable<C, R> {
     /// Adds the limits that follow from a worker's suspect and overdue attempts.
     pub(crate) fn restrict(&self, limits: &mut TakeLimits, worker: &str, capacity: usize) {
         let mut overdue = BTreeMap::<_, usize>::new();
-        for (_, attempt) in self.sick_attempts().filter(|(_, it)| *it.worker == *worker) {
+        for (_, attempt) in self.attempts_of_troubled_runs().filter(|(_, it)| *it.worker == *worker)
+        {
             limits.bars_suspects |= attempt.is_suspect();
             if let Some(call) = attempt.overdue_call(self.now) {
                 *overdue.entry(&call.function).or_default() += 1;
@@ -224,7 +231,7 @@ impl<C, R> CallTable<C, R> {
         }
     }
 
-    /// Notes that only its scope keeps an idle worker from this call.
+    /// Notes that an idle worker cannot take this call only because of the worker's scope.
     pub(crate) fn pass_over(&mut self, call: &ReadyCall) {
         self.queues.pass_over(call);
     }
@@ -237,7 +244,7 @@ impl<C, R> CallTable<C, R> {
     /// Whether a branch has a result that was [kept](Self::keep).
     pub(crate) fn has_kept(&self, gid: &str, branch: &str) -> bool {
         let mut attempts = self.runs.get(gid).into_iter().flat_map(|run| &run.attempts);
-        attempts.any(|it| it.serial.time_of_day_ms == KEPT && *it.branch == *branch)
+        attempts.any(|it| it.serial.time_of_day_ms == KEPT_RESULT_TIME && *it.branch == *branch)
     }
 
     pub(crate) fn is_running(&self, gid: &str) -> bool {
@@ -245,7 +252,7 @@ impl<C, R> CallTable<C, R> {
     }
 
     pub(crate) fn may_attach(&self, gid: &str) -> bool {
-        self.time(gid).is_unsure
+        self.time(gid).may_attach
     }
 
     pub(crate) fn has_attempts(&self, gid: &str) -> bool {
@@ -275,7 +282,7 @@ impl<C, R> CallTable<C, R> {
         (attempt.ends_at, attempt.worker) = (ends_at, Arc::clone(holder.worker));
         attempt.stop.map_or(Renewal::Running, |reason| Renewal::Stop {
             reason,
-            is_news: !std::mem::replace(&mut attempt.is_told, true),
+            is_news: !std::mem::replace(&mut attempt.is_told_to_stop, true),
         })
     }
 
@@ -312,9 +319,9 @@ impl<C, R> CallTable<C, R> {
         self.settle(gid);
     }
 
-    pub(crate) fn pass(&mut self, ms: u64) {
+    pub(crate) fn advance_clock(&mut self, ms: u64) {
         self.now += ms;
-        for gid in self.timed.clone() {
+        for gid in self.timed_runs.clone() {
             self.settle(&gid);
         }
     }
@@ -333,22 +340,22 @@ impl<C, R> CallTable<C, R> {
     }
 
     pub(crate) fn overdue(&self) -> impl Iterator<Item = OverdueAttempt<'_>> {
-        self.sick_attempts().filter_map(|(gid, attempt)| {
+        self.attempts_of_troubled_runs().filter_map(|(gid, attempt)| {
             let saga = &attempt.overdue_call(self.now)?.saga;
-            let is_given_up = attempt.standing != Standing::Current;
+            let is_given_up = attempt.state != AttemptState::Current;
             Some(OverdueAttempt { gid, saga, worker: &attempt.worker, is_given_up })
         })
     }
 
-    fn sick_attempts(&self) -> impl Iterator<Item = (&str, &FunctionAttempt<R>)> {
-        let runs = self.sick.iter().filter_map(|gid| Some((&**gid, self.runs.get(gid)?)));
+    fn attempts_of_troubled_runs(&self) -> impl Iterator<Item = (&str, &FunctionAttempt<R>)> {
+        let runs = self.troubled_runs.iter().filter_map(|gid| Some((&**gid, self.runs.get(gid)?)));
         runs.flat_map(|(gid, run)| run.attempts.iter().map(move |attempt| (gid, attempt)))
     }
 
     /// Adds an attempt that an earlier term has handed out. Returns whether it was new.
     fn attach(&mut self, lease: &CallLease, holder: LeaseHolder<'_>) -> bool {
         let time = self.time(&lease.gid);
-        if !time.is_unsure || !holder.is_taken_over || lease.serial.term == time.term {
+        if !time.may_attach || !holder.is_taken_over || lease.serial.term == time.term {
             return false;
         }
         let CallsOfRun { calls, attempts, .. } =
@@ -357,7 +364,8 @@ impl<C, R> CallTable<C, R> {
         if of_branch().any(|it| it.serial == lease.serial) || of_branch().count() >= ATTACHED_MAX {
             return false;
         }
-        let (branch, worker) = (Arc::clone(&lease.branch), Arc::clone(holder.worker));
+        let branch = Arc::clone(&lease.branch);
+        let worker = Arc::clone(holder.worker);
         let mut attempt = FunctionAttempt::new(branch, lease.is_undo, lease.serial, worker, time);
         attempt.may_be_replaced = holder.was_silent;
         attempts.push(attempt);
@@ -374,15 +382,16 @@ impl<C, R> CallTable<C, R> {
         attempts.iter_mut().find(is_it).filter(|attempt| attempt.is_running())
     }
 
-    fn next_serial(&mut self, gid: &str, time_of_day_ms: u64) -> Serial {
+    fn next_serial(&mut self, gid: &str, time_of_day_ms: u64) -> AttemptId {
         self.count += 1;
-        Serial { time_of_day_ms, number: self.count, term: self.time(gid).term }
+        AttemptId { time_of_day_ms, number: self.count, term: self.time(gid).term }
     }
 
-    fn time(&self, gid: &str) -> Time {
-        let Term { id, unsure_until } = self.terms[usize::from((self.block_of)(gid))];
-        let (now, lease_ms) = (self.now, self.lease_ms);
-        Time { now, lease_ms, term: id, is_unsure: now <= unsure_until }
+    fn time(&self, gid: &str) -> RunClock {
+        let Term { id, attach_until } = self.terms[usize::from((self.block_of)(gid))];
+        let now = self.now;
+        let lease_ms = self.lease_ms;
+        RunClock { now, lease_ms, term: id, may_attach: now <= attach_until }
     }
 
     /// Applies the rules to a run that has changed, and keeps the queues in step.
@@ -397,7 +406,7 @@ impl<C, R> CallTable<C, R> {
             run.losses.note(&call, &ending, time.now);
             self.changes.ended.push((call.caller, ending));
         }
-        run.attempts.retain(|it| it.standing != Standing::Ended || it.is_remembered(time));
+        run.attempts.retain(|it| it.state != AttemptState::Ended || it.is_remembered(time));
         for at in 0..run.calls.len() {
             let is_held = run.has_attempt_in_the_way(&run.calls[at]);
             let call = &mut run.calls[at];
@@ -405,7 +414,7 @@ impl<C, R> CallTable<C, R> {
             if is_held || call.is_suspect {
                 call.permit = None;
             }
-            let is_ready = !(is_held || call.may_be_running && time.is_unsure);
+            let is_ready = !(is_held || call.may_be_running && time.may_attach);
             match (std::mem::replace(&mut call.is_queued, is_ready), is_ready) {
                 (true, false) => self.queues.leave(call),
                 (false, true) => self.changes.ready.push(self.queues.enter(gid, call)),
@@ -413,16 +422,16 @@ impl<C, R> CallTable<C, R> {
             }
         }
         if run.attempts.iter().any(|it| it.is_suspect() || it.overdue_call(time.now).is_some()) {
-            self.sick.insert(Arc::clone(gid));
+            self.troubled_runs.insert(Arc::clone(gid));
         } else {
-            self.sick.remove(gid);
+            self.troubled_runs.remove(gid);
         }
         let has_only_calls = run.attempts.is_empty() && run.losses.is_empty();
         if !has_only_calls || run.calls.iter().any(|call| !call.is_queued) {
-            self.timed.insert(Arc::clone(gid));
+            self.timed_runs.insert(Arc::clone(gid));
             return;
         }
-        self.timed.remove(gid);
+        self.timed_runs.remove(gid);
         if run.calls.is_empty() {
             self.runs.remove(gid);
         }

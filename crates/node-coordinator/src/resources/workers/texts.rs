@@ -1,4 +1,7 @@
-//! The texts of the protocol: leases, the paths of functions, and the results that workers send.
+//! Converts between the texts of the workers' protocol and the node's types. A lease is a text that
+//! names its run, branch and attempt, so that a node that did not hand it out can still find its
+//! call. A worker's result becomes a reply for the state machine. Results come from users' code, so
+//! refusals and exceptions are shortened before they are stored.
 
 use std::sync::Arc;
 
@@ -11,7 +14,7 @@ use handfast_core::{
 use super::{
     Returned,
     protocol::{WorkerException, WorkerOutcome, WorkerResult},
-    table::{CallLease, Serial},
+    table::{AttemptId, CallLease},
 };
 use crate::model::{
     SERVICE_REFUSED,
@@ -25,10 +28,12 @@ const MESSAGE_BYTES_MAX: usize = 900;
 const SUSPECT_MARK: &str = "/s";
 
 impl CallLease {
-    /// No gid and no id of a branch has a `/`.
+    /// The lease as a worker gets it. `/` can separate its parts, since no gid and no id of a
+    /// branch has one.
     pub(crate) fn text(&self) -> String {
-        let Self { gid, branch, is_undo, serial: Serial { time_of_day_ms, number, term }, .. } =
-            self;
+        let Self {
+            gid, branch, is_undo, serial: AttemptId { time_of_day_ms, number, term }, ..
+        } = self;
         let verb = if *is_undo { "undo" } else { "do" };
         let mark = if self.is_suspect { SUSPECT_MARK } else { "" };
         format!("{gid}/{branch}/{verb}/{time_of_day_ms:x}/{number:x}/{term:x}{mark}")
@@ -39,7 +44,7 @@ impl CallLease {
         let mut parts = text.split('/');
         let (gid, branch, verb) = (parts.next()?, parts.next()?, parts.next()?);
         let mut next = || u64::from_str_radix(parts.next()?, 16).ok();
-        let serial = Serial { time_of_day_ms: next()?, number: next()?, term: next()? };
+        let serial = AttemptId { time_of_day_ms: next()?, number: next()?, term: next()? };
         let (id, item) = branch.split_once('.').unwrap_or((branch, "0"));
         let is_valid = check_name(gid).is_ok() && item.len() <= 4 && item.parse::<u16>().is_ok();
         let lease = Self {
@@ -80,7 +85,7 @@ impl WorkerResult {
         }
     }
 
-    /// What the machine is to learn; `None` if the function has not begun.
+    /// The result for the state machine; `None` if the function has not begun.
     pub(super) fn returned(self, worker: &Arc<str>) -> Option<Returned> {
         let body = self.body.unwrap_or_else(|| "null".into());
         let unreadable = || serde_json::from_str::<serde_json::Value>(&body).err();
@@ -99,7 +104,8 @@ impl WorkerResult {
                         serde_json::Value::from(shortened(body, OUTPUT_BYTES_MAX / 8)).to_string()
                     }
                 };
-                let (code, cause) = (SERVICE_REFUSED.into(), Cause::Business);
+                let code = SERVICE_REFUSED.into();
+                let cause = Cause::Business;
                 Reply::Refused(Refusal { code, message, cause })
             }
         };

@@ -1,4 +1,7 @@
-//! What operators see of the workers and their calls.
+//! Shows operators the workers of a resource, their recent failures, and the calls that wait for
+//! each saga. A call without a worker waits without an error, so these views explain why a run does
+//! not move. The API calls them for the list of workers, and for the `waits_for` of a branch. A
+//! token with a scope sees only its own calls and workers.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -26,7 +29,8 @@ impl Workers {
         let state = self.state.lock();
         let calls = || state.table.calls_of(gid).filter(|(call, _)| call.caller.index == branch);
         let (call, _) = calls().next().filter(|_| calls().all(|(_, worker)| worker.is_none()))?;
-        let (saga, mut workers) = (&call.saga, state.workers.values());
+        let saga = &call.saga;
+        let mut workers = state.workers.values();
         Some(match call.is_queued() {
             false => "an earlier attempt, which may still be running".into(),
             true if workers.any(|it| it.takes(saga, gid)) => format!("a free worker of {saga}"),

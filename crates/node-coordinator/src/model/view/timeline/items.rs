@@ -1,4 +1,7 @@
-//! The lines of a timeline about items. One line stands for all items with the same result.
+//! Writes the timeline's lines about the items of a branch with `for_each`. The log has a record
+//! for each item, which would flood the timeline. So one line stands for all items of a branch with
+//! the same result, such as "items 0 to 41". `timeline.rs` collects the items here while it reads
+//! the records.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +10,7 @@ use handfast_wire::{TimelineEntry, Transaction};
 
 use super::{CallKind, Line, applied, bounded};
 
-/// For each branch and result: the place of its line, and the items.
+/// For each branch and result: the index of its line in the timeline, and the items.
 #[derive(Default)]
 pub(super) struct ItemLines(BTreeMap<(Index, ItemEnd), (usize, Vec<ItemIndex>)>);
 
@@ -33,7 +36,7 @@ impl ItemLines {
     }
 }
 
-pub(super) fn told(view: &Transaction, record: Record) -> Line {
+pub(super) fn line_of_record(view: &Transaction, record: Record) -> Line {
     let name = |at: Index| view.branches.get(usize::from(at)).map(|branch| branch.name.clone());
     let Record::ItemEnded { branch, item, end, declared, .. } = record else {
         let Record::Listed { branch, items } = record else { unreachable!("it is about items") };

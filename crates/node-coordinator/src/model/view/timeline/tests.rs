@@ -1,4 +1,5 @@
-//! The order of a timeline.
+//! Tests how records and remembered calls are merged into one timeline. Their order must stay right
+//! even if the system's clock is set back.
 
 use super::*;
 

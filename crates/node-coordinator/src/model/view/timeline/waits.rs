@@ -1,4 +1,7 @@
-//! The lines of a timeline about waits, conditions and replies.
+//! Words the timeline's lines about waits, signals, conditions and the responses of services. These
+//! records are terse, and their meaning depends on the rules of their branch: the same record may
+//! mean a timer, a signal, or a reply that comes later. `timeline.rs` calls `describe` for each of
+//! them.
 
 use chrono::{DateTime, SecondsFormat};
 use handfast_core::transaction::{Record, Response};

@@ -1,11 +1,11 @@
-//! How often the calls of one run have lost their workers.
-//!
-//! One input that kills its worker takes all calls beside it along. So a loss counts against a call
-//! only once it is a suspect, and no two suspects share a worker.
+//! Counts how often each call of a run has lost its worker, to find an input that kills workers (a
+//! poison message). Such an input takes all other calls in the worker along, and those must not use
+//! up their attempts for it. So a loss counts against a call only once the call is a *suspect*, and
+//! no two suspects share a worker. `CallTable` keeps one `Losses` for each run.
 
 use std::sync::Arc;
 
-use super::run::{CallEnding, FunctionCall, LATE_OUTPUT_LEASES, Purpose, Time};
+use super::run::{CallEnding, FunctionCall, LATE_OUTPUT_LEASES, Purpose, RunClock};
 
 /// After so many losses a call is a suspect.
 const FREE_LOSSES: u32 = 2;
@@ -51,7 +51,7 @@ impl Losses {
     }
 
     /// The table does not learn of a run's end, so a count ends when its call has long been absent.
-    pub(super) fn expire<C>(&mut self, calls: &[FunctionCall<C>], time: Time) {
+    pub(super) fn expire<C>(&mut self, calls: &[FunctionCall<C>], time: RunClock) {
         self.0.retain_mut(|losses| {
             if calls.iter().any(|call| losses.is_of(call)) {
                 losses.seen_at = time.now;

@@ -1,4 +1,7 @@
-//! The calls that lack only a worker, and the order in which workers get them.
+//! Queues the calls that are ready for a worker, and chooses those that a worker's request gets.
+//! Undos come first, sagas take turns, and within a saga the oldest run comes first, so that a
+//! backlog of one saga starves no other. Each function has its own queue, because a worker may have
+//! a limit for a single step. `CallTable` adds and removes the calls.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -9,8 +12,9 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::run::{FunctionCall, Purpose};
 
-/// A call's place in its queue: older runs come first, so that a backlog does not delay their ends.
-type Place = ((u32, u64), u64);
+/// A call's position in its queue: the id of its run, then its own number. Older runs come first,
+/// so that a backlog does not delay their ends.
+type QueuePosition = ((u32, u64), u64);
 
 /// The do or the undo of one step.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +30,7 @@ impl FunctionId {
     }
 }
 
-/// The calls that one request cannot take, although its worker has their sagas.
+/// The limits on the calls that one request may take, although its worker has their sagas.
 #[derive(Default)]
 pub(crate) struct TakeLimits {
     /// How many more dos the worker wants of each step that has a limit.
@@ -76,12 +80,12 @@ pub(crate) struct ReadyCall {
     pub(crate) saga: Arc<str>,
     function: FunctionId,
     is_suspect: bool,
-    place: Place,
+    position: QueuePosition,
 }
 
 impl ReadyCall {
     pub(super) fn number(&self) -> u64 {
-        self.place.1
+        self.position.1
     }
 }
 
@@ -93,10 +97,10 @@ struct QueueEntry {
 struct QueuesOfSaga {
     /// The saga with the lowest turn is served next.
     turn: u64,
-    functions: BTreeMap<FunctionId, BTreeMap<Place, QueueEntry>>,
+    functions: BTreeMap<FunctionId, BTreeMap<QueuePosition, QueueEntry>>,
 }
 
-/// No queue in it is empty.
+/// The ready calls, by saga and function. An empty queue is removed.
 #[derive(Default)]
 pub(super) struct Queues {
     sagas: BTreeMap<Arc<str>, QueuesOfSaga>,
@@ -110,13 +114,13 @@ impl Queues {
             saga: Arc::clone(&call.saga),
             function: FunctionId::of(call),
             is_suspect: call.is_suspect,
-            place: (call.run, call.number),
+            position: (call.run, call.number),
         };
         self.last_turn += 1;
         let empty = QueuesOfSaga { turn: self.last_turn, functions: BTreeMap::new() };
         let saga = self.sagas.entry(Arc::clone(&call.saga)).or_insert(empty);
         let entry = QueueEntry { call: ready.clone(), permit: call.permit.take() };
-        saga.functions.entry(ready.function.clone()).or_default().insert(ready.place, entry);
+        saga.functions.entry(ready.function.clone()).or_default().insert(ready.position, entry);
         ready
     }
 
@@ -183,10 +187,10 @@ impl Queues {
                 let may_take = |call: &ReadyCall| is_in_scope(&call.gid) && limits.allow(call);
                 let heads = queues.iter_mut().filter_map(|(_, entries)| {
                     while entries.next_if(|entry| !may_take(&entry.call)).is_some() {}
-                    let place = entries.peek()?.call.place;
-                    Some((place, entries))
+                    let position = entries.peek()?.call.position;
+                    Some((position, entries))
                 });
-                let oldest = heads.min_by_key(|(place, _)| *place);
+                let oldest = heads.min_by_key(|(position, _)| *position);
                 let Some(entry) = oldest.and_then(|(_, entries)| entries.next()) else { continue };
                 limits.count_taken(&entry.call);
                 chosen.push(entry.call.clone());
@@ -204,8 +208,8 @@ impl Queues {
         }
     }
 
-    /// Drops the permits of the calls that only its scope keeps from an idle worker. Its own calls
-    /// may sleep behind them.
+    /// Drops the backlog permits of the calls that an idle worker cannot take because of its scope.
+    /// Otherwise the calls that it could take might stay asleep in the backlog behind them.
     pub(super) fn pass_over_all(
         &mut self,
         sagas: &[String],
@@ -223,11 +227,11 @@ impl Queues {
         }
     }
 
-    /// The same for one call.
+    /// As [`Self::pass_over_all`], for one call.
     pub(super) fn pass_over(&mut self, call: &ReadyCall) {
         let saga = self.sagas.get_mut(&call.saga);
         let queue = saga.and_then(|saga| saga.functions.get_mut(&call.function));
-        if let Some(entry) = queue.and_then(|queue| queue.get_mut(&call.place)) {
+        if let Some(entry) = queue.and_then(|queue| queue.get_mut(&call.position)) {
             entry.permit = None;
         }
     }

@@ -1,4 +1,8 @@
-//! The calls of one run and their attempts: which attempt counts, and when a call may be taken.
+//! Tracks the function calls of one run, and their attempts in workers. A call can have several
+//! attempts at once, since a function may outlive its timeout, its lease, or the node that handed
+//! it out. The rules here choose the attempt whose result counts, and hold an undo back while a
+//! `do` of the run still runs. `CallTable` applies them whenever a run changes or time passes; its
+//! file explains *term* and *attach*.
 
 use std::sync::Arc;
 
@@ -8,8 +12,9 @@ use super::{losses::Losses, queues::FunctionId};
 
 /// For so many leases after the last call of a step, its late output is kept for its undo.
 pub(super) const LATE_OUTPUT_LEASES: u64 = 60;
-/// The time in the serial of a kept result, which is so the newest of its call.
-pub(super) const KEPT: u64 = u64::MAX;
+/// The time in the id of a result that the node keeps for a call. It makes that result the newest
+/// of its call.
+pub(super) const KEPT_RESULT_TIME: u64 = u64::MAX;
 /// No further attempt of a call begins while so many are overdue.
 pub(super) const OVERDUE_MAX: usize = 2;
 
@@ -51,20 +56,20 @@ pub(crate) enum CallEnding<R> {
 
 /// Identifies an attempt. Of two attempts of one call, the later is greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Serial {
+pub(crate) struct AttemptId {
     pub(crate) time_of_day_ms: u64,
     pub(crate) number: u64,
     pub(crate) term: u64,
 }
 
-/// The present, for one run.
+/// The table's time and the current term, for one run.
 #[derive(Clone, Copy)]
-pub(super) struct Time {
+pub(super) struct RunClock {
     pub(super) now: u64,
     pub(super) lease_ms: u64,
     pub(super) term: u64,
     /// Whether attempts of an earlier term may still attach.
-    pub(super) is_unsure: bool,
+    pub(super) may_attach: bool,
 }
 
 /// A call that the machine waits for.
@@ -126,11 +131,12 @@ impl<C> FunctionCall<C> {
     }
 }
 
+/// How an attempt relates to the call that the machine waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
-    /// It has come before its call.
+pub(super) enum AttemptState {
+    /// The attempt is known before its call has been added.
     Unclaimed,
-    /// Its call ends with it.
+    /// The call ends when this attempt does.
     Current,
     /// It has outrun its timeout. It still counts if it is done before the next.
     Overdue,
@@ -149,16 +155,16 @@ pub(super) struct ClaimedCall {
 
 pub(super) struct FunctionAttempt<R> {
     pub(super) branch: Arc<str>,
-    pub(super) serial: Serial,
+    pub(super) serial: AttemptId,
     pub(super) worker: Arc<str>,
-    pub(super) standing: Standing,
+    pub(super) state: AttemptState,
     pub(super) ends_at: u64,
     pub(super) stop: Option<StopReason>,
     /// Whether its worker was told to stop it.
-    pub(super) is_told: bool,
+    pub(super) is_told_to_stop: bool,
     /// Whether an earlier node may have ended its lease, and handed its call out again.
     pub(super) may_be_replaced: bool,
-    /// Until a call ends with it.
+    /// The function's result, until a call ends with it.
     pub(super) result: Option<R>,
     is_done: bool,
     /// Whether this is a do, and no call of its branch has succeeded since it began.
@@ -174,18 +180,18 @@ impl<R> FunctionAttempt<R> {
     pub(super) fn new(
         branch: Arc<str>,
         is_undo: bool,
-        serial: Serial,
+        serial: AttemptId,
         worker: Arc<str>,
-        time: Time,
+        time: RunClock,
     ) -> Self {
         Self {
             branch,
             serial,
             worker,
-            standing: Standing::Unclaimed,
+            state: AttemptState::Unclaimed,
             ends_at: time.now + time.lease_ms,
             stop: None,
-            is_told: false,
+            is_told_to_stop: false,
             may_be_replaced: false,
             result: None,
             is_done: false,
@@ -198,7 +204,7 @@ impl<R> FunctionAttempt<R> {
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.standing != Standing::Ended && self.result.is_none()
+        self.state != AttemptState::Ended && self.result.is_none()
     }
 
     /// Its call, if it still runs after its timeout.
@@ -206,29 +212,30 @@ impl<R> FunctionAttempt<R> {
         self.call.as_ref().filter(|_| now > self.timeout_at && self.is_running())
     }
 
-    /// An attempt that was given up is none, or one that hangs would keep out all other suspects.
+    /// Whether this is the current attempt of a suspect call. An attempt that was given up does not
+    /// count, or one that hangs would keep out all other suspects.
     pub(super) fn is_suspect(&self) -> bool {
-        self.standing == Standing::Current && self.call.as_ref().is_some_and(|it| it.is_suspect)
+        self.state == AttemptState::Current && self.call.as_ref().is_some_and(|it| it.is_suspect)
     }
 
     /// Whether it still runs one lease after its timeout.
-    fn hangs(&self, time: Time) -> bool {
+    fn hangs(&self, time: RunClock) -> bool {
         let is_leased = self.is_running() && time.now <= self.ends_at;
         is_leased && time.now > self.timeout_at.saturating_add(time.lease_ms)
     }
 
-    /// An ended attempt of an earlier term must not attach again, nor one that it has replaced.
-    /// And an undo may still come for a late output.
-    pub(super) fn is_remembered(&self, time: Time) -> bool {
+    /// Whether an ended attempt must stay in the table. An attempt of an earlier term must not
+    /// attach again, nor one that it has replaced. And an undo may still need a late output.
+    pub(super) fn is_remembered(&self, time: RunClock) -> bool {
         let kept_until = self.ends_at + LATE_OUTPUT_LEASES * time.lease_ms;
-        time.is_unsure && self.serial.term != time.term
+        time.may_attach && self.serial.term != time.term
             || self.late_output().is_some() && time.now <= kept_until
     }
 
     /// Renews a kept result. The machine asks for it only after the step's pause between two tries,
     /// and after the other items of its list.
-    pub(super) fn keep_on(&mut self, time: Time) {
-        if self.serial.time_of_day_ms == KEPT && self.standing == Standing::Unclaimed {
+    pub(super) fn renew_kept_result(&mut self, time: RunClock) {
+        if self.serial.time_of_day_ms == KEPT_RESULT_TIME && self.state == AttemptState::Unclaimed {
             self.ends_at = time.now + LATE_OUTPUT_LEASES * time.lease_ms;
         }
     }
@@ -242,10 +249,10 @@ impl<R> FunctionAttempt<R> {
     pub(super) fn returned(&mut self, result: Option<(R, bool)>) {
         self.is_done = matches!(result, Some((_, true)));
         self.result = result.map(|(result, _)| result);
-        match self.standing {
-            Standing::Current | Standing::Unclaimed if self.result.is_some() => {}
-            Standing::Overdue if self.is_done => {}
-            _ => self.standing = Standing::Ended,
+        match self.state {
+            AttemptState::Current | AttemptState::Unclaimed if self.result.is_some() => {}
+            AttemptState::Overdue if self.is_done => {}
+            _ => self.state = AttemptState::Ended,
         }
     }
 
@@ -253,8 +260,8 @@ impl<R> FunctionAttempt<R> {
         self.is_undo == (call.purpose == Purpose::Undo) && self.branch == call.branch
     }
 
-    fn claim<C>(&mut self, call: &FunctionCall<C>, time: Time) {
-        self.standing = Standing::Current;
+    fn claim<C>(&mut self, call: &FunctionCall<C>, time: RunClock) {
+        self.state = AttemptState::Current;
         self.timeout_at = time.now.saturating_add(call.timeout_ms);
         self.call = Some(ClaimedCall {
             saga: Arc::clone(&call.saga),
@@ -273,28 +280,28 @@ impl<R> FunctionAttempt<R> {
 
     fn replace(&mut self, reason: StopReason, workers: &mut Vec<Arc<str>>) {
         self.ask_to_stop(reason, workers);
-        self.standing = if self.is_running() { Standing::Replaced } else { Standing::Ended };
+        self.state = if self.is_running() { AttemptState::Replaced } else { AttemptState::Ended };
     }
 
     /// How the call of a current attempt ends now, if it does.
-    fn ending(&mut self, time: Time) -> Option<CallEnding<R>> {
+    fn ending(&mut self, time: RunClock) -> Option<CallEnding<R>> {
         // Until then, a newer attempt may attach.
-        if self.result.is_some() && self.may_be_replaced && time.is_unsure {
+        if self.result.is_some() && self.may_be_replaced && time.may_attach {
             return None;
         }
         let costs_attempt = self.is_suspect();
         let worker = || Arc::clone(&self.worker);
-        let (ending, standing) = match self.result.take() {
-            Some(result) => (CallEnding::Returned(result), Standing::Ended),
+        let (ending, state) = match self.result.take() {
+            Some(result) => (CallEnding::Returned(result), AttemptState::Ended),
             None if time.now > self.ends_at => {
-                (CallEnding::Lost { worker: worker(), costs_attempt }, Standing::Ended)
+                (CallEnding::Lost { worker: worker(), costs_attempt }, AttemptState::Ended)
             }
             None if time.now > self.timeout_at.saturating_add(time.lease_ms) => {
-                (CallEnding::Overdue(worker()), Standing::Overdue)
+                (CallEnding::Overdue(worker()), AttemptState::Overdue)
             }
             None => return None,
         };
-        self.standing = standing;
+        self.state = state;
         Some(ending)
     }
 }
@@ -316,12 +323,13 @@ impl<C, R> CallsOfRun<C, R> {
     pub(super) fn begin(
         &mut self,
         number: u64,
-        serial: Serial,
+        serial: AttemptId,
         worker: &Arc<str>,
-        time: Time,
+        time: RunClock,
     ) -> Option<(&mut FunctionCall<C>, Option<&R>)> {
         let call = self.calls.iter_mut().find(|call| call.number == number && call.is_queued)?;
-        let (branch, is_undo) = (Arc::clone(&call.branch), call.purpose == Purpose::Undo);
+        let branch = Arc::clone(&call.branch);
+        let is_undo = call.purpose == Purpose::Undo;
         let mut attempt = FunctionAttempt::new(branch, is_undo, serial, Arc::clone(worker), time);
         attempt.claim(call, time);
         self.attempts.push(attempt);
@@ -332,13 +340,13 @@ impl<C, R> CallsOfRun<C, R> {
 
     pub(super) fn worker_of(&self, call: &FunctionCall<C>) -> Option<&str> {
         let mut all = self.attempts.iter();
-        all.find(|it| it.standing == Standing::Current && it.is_of(call)).map(|it| &*it.worker)
+        all.find(|it| it.state == AttemptState::Current && it.is_of(call)).map(|it| &*it.worker)
     }
 
     /// Whether an attempt, its own or another, keeps workers from taking a call.
     pub(super) fn has_attempt_in_the_way(&self, call: &FunctionCall<C>) -> bool {
-        let is_in_the_way = |it: &FunctionAttempt<R>| match it.standing {
-            Standing::Current => it.branch == call.branch,
+        let is_in_the_way = |it: &FunctionAttempt<R>| match it.state {
+            AttemptState::Current => it.branch == call.branch,
             // The machine orders the undos of other steps only after attempts that it knows.
             _ if call.purpose == Purpose::Undo => it.is_running() && !it.is_undo,
             _ => it.is_running() && it.is_undo && it.branch == call.branch,
@@ -349,12 +357,13 @@ impl<C, R> CallsOfRun<C, R> {
     /// Removes the calls that have ended. Adds the workers that have a function to stop.
     pub(super) fn end_calls(
         &mut self,
-        time: Time,
+        time: RunClock,
         workers: &mut Vec<Arc<str>>,
     ) -> Vec<(FunctionCall<C>, CallEnding<R>)> {
-        let (mut ended, mut at) = (Vec::new(), 0);
+        let mut ended = Vec::new();
+        let mut at = 0;
         if !self.calls.is_empty() {
-            self.attempts.iter_mut().for_each(|it| it.keep_on(time));
+            self.attempts.iter_mut().for_each(|it| it.renew_kept_result(time));
         }
         for attempt in self.attempts.iter_mut().filter(|it| time.now > it.timeout_at) {
             attempt.ask_to_stop(StopReason::Timeout, workers);
@@ -365,11 +374,11 @@ impl<C, R> CallsOfRun<C, R> {
                 None => at += 1,
             }
         }
-        for attempt in self.attempts.iter_mut().filter(|it| it.standing != Standing::Current) {
+        for attempt in self.attempts.iter_mut().filter(|it| it.state != AttemptState::Current) {
             let is_attached = attempt.serial.term != time.term;
             if time.now > attempt.ends_at {
-                attempt.standing = Standing::Ended;
-            } else if attempt.standing == Standing::Unclaimed && is_attached && !time.is_unsure {
+                attempt.state = AttemptState::Ended;
+            } else if attempt.state == AttemptState::Unclaimed && is_attached && !time.may_attach {
                 // The machine would have made its call by now.
                 attempt.replace(StopReason::Aborted, workers);
             }
@@ -382,7 +391,7 @@ impl<C, R> CallsOfRun<C, R> {
 fn ending_of<C, R>(
     call: &FunctionCall<C>,
     attempts: &mut [FunctionAttempt<R>],
-    time: Time,
+    time: RunClock,
     workers: &mut Vec<Arc<str>>,
 ) -> Option<CallEnding<R>> {
     let newest = attempts.iter().filter(|it| it.is_of(call)).map(|it| it.serial).max();
@@ -391,30 +400,30 @@ fn ending_of<C, R>(
         if call.is_recalled || call.purpose == Purpose::Undo && !attempt.is_undo {
             attempt.ask_to_stop(StopReason::Aborted, workers);
         }
-        match attempt.standing {
+        match attempt.state {
             // The time for which its late output is kept begins again.
-            Standing::Ended => attempt.ends_at = time.now,
+            AttemptState::Ended => attempt.ends_at = time.now,
             _ if !attempt.is_of(call) => {}
-            Standing::Unclaimed | Standing::Current
+            AttemptState::Unclaimed | AttemptState::Current
                 if is_attached && Some(attempt.serial) < newest =>
             {
                 attempt.replace(StopReason::Timeout, workers);
             }
-            Standing::Unclaimed => attempt.claim(call, time),
+            AttemptState::Unclaimed => attempt.claim(call, time),
             _ => {}
         }
     }
     let is_done =
-        |it: &&mut FunctionAttempt<R>| it.standing == Standing::Overdue && it.result.is_some();
+        |it: &&mut FunctionAttempt<R>| it.state == AttemptState::Overdue && it.result.is_some();
     let own = || attempts.iter().filter(|it| it.is_of(call));
-    let has_current = own().any(|it| it.standing == Standing::Current);
+    let has_current = own().any(|it| it.state == AttemptState::Current);
     let ending = match attempts.iter_mut().filter(|it| it.is_of(call)).find(is_done) {
         Some(overdue) => {
-            overdue.standing = Standing::Ended;
+            overdue.state = AttemptState::Ended;
             CallEnding::Returned(overdue.result.take()?)
         }
         None if has_current => {
-            let current = attempts.iter_mut().filter(|it| it.standing == Standing::Current);
+            let current = attempts.iter_mut().filter(|it| it.state == AttemptState::Current);
             current.filter(|it| it.is_of(call)).find_map(|it| it.ending(time))?
         }
         None if call.is_recalled => return Some(CallEnding::Withdrawn),
@@ -423,7 +432,7 @@ fn ending_of<C, R>(
     let is_done = attempts.iter().any(|it| it.is_of(call) && it.is_done && it.result.is_none());
     for other in attempts.iter_mut().filter(|it| it.branch == call.branch) {
         other.is_output_needed &= !is_done;
-        if other.standing == Standing::Current && other.is_of(call) {
+        if other.state == AttemptState::Current && other.is_of(call) {
             other.replace(StopReason::Timeout, workers);
         }
     }
@@ -434,7 +443,7 @@ fn ending_of<C, R>(
 fn ending_behind_overdue<C, R>(
     call: &FunctionCall<C>,
     attempts: &mut [FunctionAttempt<R>],
-    time: Time,
+    time: RunClock,
 ) -> Option<CallEnding<R>> {
     let mut own = attempts.iter().filter(|it| it.is_of(call) && it.hangs(time));
     if let Some(last) = own.nth(OVERDUE_MAX - 1) {

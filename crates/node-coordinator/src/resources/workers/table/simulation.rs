@@ -1,13 +1,16 @@
-//! Runs the table against workers that pause, die and miss responses, and nodes that restart.
+//! A randomised test of the call table against workers that pause, die and miss responses, and
+//! nodes that restart. It checks that no attempt begins beside another that keeps its lease and is
+//! not overdue, that all runs end, and that the table leaks nothing.
 //!
-//! The machine is reduced to one step for each run: it calls the do until that is done or the run
-//! aborts, and after an abort the undo. A restart keeps only what the machine would have recorded.
+//! The transaction's machine is reduced to one step for each run: it calls the do until that is
+//! done or the run aborts, and after an abort the undo. A restart keeps only what the machine would
+//! have recorded.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     CallEnding, CallLease, CallTable, FunctionCall, LeaseHolder, Purpose, Renewal, TakeLimits,
-    run::{LATE_OUTPUT_LEASES, Standing},
+    run::{AttemptState, LATE_OUTPUT_LEASES},
 };
 
 const LEASE_MS: u64 = 10;
@@ -163,7 +166,7 @@ impl World {
     }
 
     fn hear_endings(&mut self) {
-        for (run, ending) in self.table.changes().ended {
+        for (run, ending) in self.table.take_changes().ended {
             let machine = &mut self.machines[run];
             let purpose = machine.call.take().expect("a call ends once");
             self.seen.insert(match ending {
@@ -216,7 +219,7 @@ impl World {
             function.is_lost |= function.unheard_ms > LEASE_MS;
             function.was_lost |= function.is_lost;
         }
-        self.table.pass(1);
+        self.table.advance_clock(1);
         self.hear_endings();
     }
 }
@@ -230,11 +233,15 @@ fn no_attempt_runs_beside_one_that_keeps_its_lease_and_all_runs_end() {
         (0..200).for_each(|_| world.step(false));
         assert!(world.machines.iter().all(|it| it.is_finished), "seed {seed}: a run hangs");
         let mut left = world.table.runs.values().flat_map(|run| &run.attempts);
-        let has_only_outputs = left.all(|it| it.standing == Standing::Ended && it.result.is_some());
+        let has_only_outputs =
+            left.all(|it| it.state == AttemptState::Ended && it.result.is_some());
         assert!(has_only_outputs && world.table.calls().next().is_none(), "seed {seed}: a leak");
-        world.table.pass(LATE_OUTPUT_LEASES * LEASE_MS);
-        let CallTable { runs, timed, sick, queues, .. } = &world.table;
-        assert!(runs.is_empty() && timed.is_empty() && sick.is_empty(), "seed {seed}: a leak");
+        world.table.advance_clock(LATE_OUTPUT_LEASES * LEASE_MS);
+        let CallTable { runs, timed_runs, troubled_runs, queues, .. } = &world.table;
+        assert!(
+            runs.is_empty() && timed_runs.is_empty() && troubled_runs.is_empty(),
+            "seed {seed}: a leak"
+        );
         assert_eq!(queues.count(), 0, "seed {seed}: a leak");
         seen.append(&mut world.seen);
     }
@@ -254,14 +261,14 @@ fn a_kept_refusal_outlasts_other_items_and_a_pause_but_not_its_run() {
         )
     };
     table.keep(&gid, "refusing".into(), "no");
-    table.pass(2 * LEASE_MS);
+    table.advance_clock(2 * LEASE_MS);
     table.add(&gid, call("slow"));
-    table.pass(2 * long);
+    table.advance_clock(2 * long);
     table.add(&gid, call("refusing"));
-    assert_eq!(table.changes().ended, [("refusing", CallEnding::Returned("no"))]);
+    assert_eq!(table.take_changes().ended, [("refusing", CallEnding::Returned("no"))]);
 
     table.keep(&gid, "never asked".into(), "no");
     table.withdraw(&gid, |_| true);
-    table.pass(long + 1);
+    table.advance_clock(long + 1);
     assert!(table.runs.is_empty());
 }

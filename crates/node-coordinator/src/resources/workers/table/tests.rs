@@ -1,4 +1,5 @@
-//! The order of calls, and the rules for functions that hang or kill their workers.
+//! Tests the call table with fixed examples. They cover the order in which workers get calls, and
+//! the rules for functions that hang or kill their workers.
 
 use std::sync::Arc;
 
@@ -70,9 +71,9 @@ impl World {
         let holder = LeaseHolder { worker: &self.worker, is_taken_over: false, was_silent: false };
         for _ in 0..=TIMEOUT_MS + LEASE_MS {
             self.running.iter().for_each(|lease| _ = self.table.renew(lease, holder));
-            self.table.pass(1);
+            self.table.advance_clock(1);
         }
-        self.table.changes().ended.into_iter().map(|(_, ending)| ending).collect()
+        self.table.take_changes().ended.into_iter().map(|(_, ending)| ending).collect()
     }
 
     fn permits_held(&self) -> usize {
