@@ -47,7 +47,7 @@ pub use self::{
     events::fill_events,
     shorten::{partial_item, reads_the_same, shorten},
     strictness::Strictness,
-    used::{Used, may_use_responses, reads_location},
+    used::{PlanReads, may_use_responses, reads_location},
 };
 use self::{
     fields::Fields,

@@ -47,7 +47,7 @@ pub(crate) use self::{
 };
 use super::{
     isolation::Isolation,
-    model::{Growing, Rejected},
+    model::{Rejected, VersionedTable},
     resources::{Resource, ResourceTable, Resources},
     role::Role,
     runs::{OpenRun, Runs},
@@ -62,7 +62,7 @@ pub(crate) struct Execution {
     resources: Arc<Resources>,
     isolation: Arc<Isolation>,
     protocols: Protocols,
-    by_resource: Growing<BTreeMap<String, Arc<ResourceQueues>>>,
+    by_resource: VersionedTable<BTreeMap<String, Arc<ResourceQueues>>>,
     /// How many calls of one queue may wait in memory.
     window: usize,
     /// How many targets have sleeping calls.
@@ -101,7 +101,7 @@ impl Execution {
             resources: Arc::clone(resources),
             isolation: Arc::clone(isolation),
             protocols,
-            by_resource: Growing::new(BTreeMap::new()),
+            by_resource: VersionedTable::new(BTreeMap::new()),
             window: runs.table().backlog_min().clamp(1, backlog::WINDOW_MAX),
             backlog_count: AtomicUsize::new(0),
             lanes: members.map(|_| Arc::default()),

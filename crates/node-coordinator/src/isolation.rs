@@ -40,7 +40,7 @@ pub(crate) use self::{
 };
 use super::{
     leases::Leases,
-    model::Growing,
+    model::VersionedTable,
     resources::{Resource, ResourceTable, Resources},
     role::Role,
     runs::Runs,
@@ -58,7 +58,7 @@ pub(crate) struct Isolation {
     deadlocks: Deadlocks,
     sessions: SessionWatches,
     /// By resource. Resources that are one database share theirs.
-    gates: Growing<BTreeMap<String, Arc<Gate>>>,
+    gates: VersionedTable<BTreeMap<String, Arc<Gate>>>,
     unapplied: UnappliedCommits,
     cuts: Cuts,
     /// The locks that serializable transactions take, one for each database.
@@ -85,7 +85,7 @@ impl Isolation {
             admission: Admission::default(),
             deadlocks: Deadlocks::new(other_nodes.cloned()),
             sessions: SessionWatches::default(),
-            gates: Growing::new(BTreeMap::new()),
+            gates: VersionedTable::new(BTreeMap::new()),
             unapplied: UnappliedCommits::default(),
             cuts: Cuts::new(other_nodes.cloned()),
             serial: DatabaseLocks::new(),

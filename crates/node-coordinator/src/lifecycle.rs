@@ -29,7 +29,7 @@ use super::{
     api::{Api, replies},
     execution::Execution,
     isolation::Isolation,
-    model::{Growing, checks::Rules},
+    model::{VersionedTable, checks::Rules},
     recovery::Recovery,
     resources::Resources,
     role::Role,
@@ -102,7 +102,7 @@ impl Lifecycle {
     /// Starts to consume the replies at these resources, unless another node does.
     pub(crate) fn consume_replies<'a>(
         &self,
-        rules: &Arc<Growing<Rules>>,
+        rules: &Arc<VersionedTable<Rules>>,
         resources: impl Iterator<Item = &'a String>,
     ) {
         for resource in resources.filter(|_| self.reads_replies) {

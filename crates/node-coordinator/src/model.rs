@@ -10,7 +10,6 @@ mod convert;
 mod decider;
 mod filling;
 pub(super) mod functions;
-mod growing;
 mod items;
 mod marked_calls;
 mod messages;
@@ -21,6 +20,7 @@ pub(super) mod requests;
 mod responses;
 pub mod starts;
 pub(super) mod trace_id;
+mod versioned_table;
 pub(super) mod view;
 
 pub use self::{
@@ -38,7 +38,6 @@ pub(crate) use self::{
     attempts::{Attempt, Attempts},
     conditions::is_over_before_turn,
     decider::Decider,
-    growing::{GROWTHS_MAX, Growing},
     marked_calls::needs_mark,
     messages::{Values, is_keyless, is_output_checked, is_wanted, publishes},
     records::{first_run_id, marked_run, parse_run, replay},
@@ -46,4 +45,5 @@ pub(crate) use self::{
     requests::{Present, WantedLocks, bad_query, check_outcome, reason_and_caller},
     responses::rules_of as response_rules,
     trace_id::is_made_for,
+    versioned_table::{GROWTHS_MAX, VersionedTable},
 };

@@ -25,7 +25,7 @@ use self::pace::Pace;
 pub(crate) use self::resource::{MessageReceiver, ProtocolSupport, Resource, TimedCall};
 use self::{starts::Starts, workers::Workers};
 use super::{
-    model::{Growing, Rejected, functions::RUN},
+    model::{Rejected, VersionedTable, functions::RUN},
     role::Role,
     runs::{ResourceIndex, Runs},
     telemetry::{ResourceMetrics, ServerAddress, Telemetry},
@@ -44,7 +44,7 @@ pub struct Resources {
     role: Arc<Role>,
     telemetry: Arc<Telemetry>,
     runs: Arc<Runs>,
-    table: Growing<ResourceTable>,
+    table: VersionedTable<ResourceTable>,
     own_commits: own_commits::OwnCommits,
 }
 
@@ -178,7 +178,7 @@ impl Resources {
     pub(crate) fn new(runs: Arc<Runs>) -> Self {
         let role = Arc::clone(runs.role());
         let telemetry = Arc::clone(runs.telemetry());
-        let table = Growing::new(ResourceTable::new());
+        let table = VersionedTable::new(ResourceTable::new());
         Self { role, telemetry, runs, table, own_commits: own_commits::OwnCommits::default() }
     }
 

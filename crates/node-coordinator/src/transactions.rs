@@ -23,7 +23,7 @@ use super::{
     api::{AddedSession, BulkCommand, OperatorCommand, Scoped},
     lifecycle::ResourceChange,
     model::{
-        Growing, Rejected, bad_query,
+        Rejected, VersionedTable, bad_query,
         checks::{Rules, Trace, speaks},
     },
 };
@@ -37,7 +37,7 @@ use super::{
 #[derive(Clone)]
 pub struct Transactions {
     coordinator: Coordinator,
-    rules: Arc<Growing<Rules>>,
+    rules: Arc<VersionedTable<Rules>>,
 }
 
 impl Transactions {
@@ -51,7 +51,7 @@ impl Transactions {
             }
             rules.resources.entry(name.clone()).or_insert_with(|| speaks(resource.can));
         }
-        Self { coordinator, rules: Arc::new(Growing::new(rules)) }
+        Self { coordinator, rules: Arc::new(VersionedTable::new(rules)) }
     }
 
     /// These transactions, for a token with this scope.

@@ -34,7 +34,7 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use self::{
-    reading::heads::Head,
+    reading::heads::EventHead,
     transactions::{
         participant::{AskEvents, ChangeEvents, EVENTS, EventStore, RemoteStore},
         work::{BranchWork, checked},

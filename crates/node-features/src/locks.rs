@@ -18,6 +18,6 @@ pub use self::requests::on_hold;
 pub use self::{checks::name, service::Locks, transactions::Refused};
 #[doc(hidden)]
 pub use self::{
-    shares::{ByGid, ListLocks, ReleaseLocks, TakeLocks, Took},
-    transactions::{Asker, Held, Taken},
+    shares::{ByGid, ListLocks, ReleaseLocks, TakeLocks, TakeLocksResponse},
+    transactions::{Held, LockRequester, Taken},
 };

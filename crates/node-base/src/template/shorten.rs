@@ -18,7 +18,7 @@ use handfast_saga::ABSENT_FIELDS;
 use handfast_wire::template::Name;
 use serde_json::value::RawValue;
 
-use super::{Fields, Used};
+use super::{Fields, PlanReads};
 
 /// The longest field that is kept although the plan does not use it.
 const UNUSED_BYTES_MAX: usize = 1024;
@@ -31,7 +31,7 @@ const UNUSED_FIELDS_MAX: usize = 1024;
 pub fn shorten(answer: &str, branch: &str, plan: &Plan) -> String {
     let fields = Fields::default();
     let Some(whole) = fields.whole(answer) else { return OMITTED.into() };
-    let in_plan = Used::in_plan(plan);
+    let in_plan = PlanReads::in_plan(plan);
     let (mut used, mut absent) = (Vec::new(), BTreeMap::<_, BTreeSet<&str>>::new());
     for path in in_plan.tested_paths(branch) {
         let (found, value) = follow(&fields, whole, &path);
@@ -78,7 +78,7 @@ pub fn shorten(answer: &str, branch: &str, plan: &Plan) -> String {
 /// Whether the plan finds the same values in two outputs of the branch with this name.
 pub fn reads_the_same(plan: &Plan, branch: &str, outputs: [&str; 2]) -> bool {
     let fields = Fields::default();
-    let used = Used::in_plan(plan);
+    let used = PlanReads::in_plan(plan);
     let [Some(one), Some(other)] = outputs.map(|output| fields.whole(output)) else { return false };
     used.named_paths(branch)
         .chain(used.tested_paths(branch))

@@ -20,12 +20,12 @@ use handfast_wire::template::Name;
 use super::has_template;
 
 /// The placeholders and the expressions of a plan.
-pub struct Used {
+pub struct PlanReads {
     placeholders: BTreeSet<String>,
     expressions: Vec<Arc<Expression>>,
 }
 
-impl Used {
+impl PlanReads {
     pub fn in_plan(plan: &Plan) -> Self {
         let mut all = BTreeSet::new();
         let mut texts = Vec::new();

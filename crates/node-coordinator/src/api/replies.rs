@@ -13,7 +13,7 @@ use handfast_node_base::{platform::scope::Scope, problem::codes};
 
 use super::{Api, scoped::Scoped};
 use crate::{
-    model::{Growing, checks::Rules},
+    model::{VersionedTable, checks::Rules},
     resources::brokers::{Publisher, read_reply},
 };
 
@@ -26,7 +26,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(4);
 /// The task that consumes the replies of one resource.
 struct ReplyConsumer {
     api: Arc<Api>,
-    rules: Arc<Growing<Rules>>,
+    rules: Arc<VersionedTable<Rules>>,
     resource: String,
     publisher: Arc<Publisher>,
     from: String,
@@ -35,7 +35,7 @@ struct ReplyConsumer {
 }
 
 /// Starts the consumer of a resource, if it has replies. It ends with the node's tasks.
-pub(crate) fn consume(api: &Arc<Api>, rules: &Arc<Growing<Rules>>, resource: &str) {
+pub(crate) fn consume(api: &Arc<Api>, rules: &Arc<VersionedTable<Rules>>, resource: &str) {
     let Some(publisher) = api.resources.publisher(resource).cloned() else { return };
     let Some(from) = publisher.replies.clone() else { return };
     let rules = Arc::clone(rules);

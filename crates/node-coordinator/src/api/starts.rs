@@ -62,7 +62,7 @@ impl Scoped<'_> {
         branch: &mut Branch,
         rules: Option<&Rules>,
     ) -> Result<(), Problem> {
-        let mut outputs = present.put_out();
+        let mut outputs = present.known_outputs();
         let has_outputs = branch.planned.uses.iter().all(|used| {
             let used = present.branches.get(usize::from(*used));
             used.is_some_and(|used| outputs.iter().any(|(name, _)| *name == used.name))

@@ -217,7 +217,7 @@ impl Scoped<'_> {
                 Box::pin(self.fix_added_start(present, &mut branch, rules.as_ref())).await?;
             }
             if publishes(&branch.planned.work) {
-                let values = (&*present.plan.terms.input, &*present.put_out());
+                let values = (&*present.plan.terms.input, &*present.known_outputs());
                 Box::pin(execution.check_messages_of(&branch, rules.as_ref(), values)).await?;
             }
         }
@@ -440,7 +440,7 @@ impl Scoped<'_> {
         Box::pin(self.fix_edited_start(&present, &mut command)).await?;
         if let Command::Edit { branch, work: Work::Calls(calls), .. } = &command {
             let mut calls = calls.clone();
-            let values = (&*present.plan.terms.input, &*present.put_out());
+            let values = (&*present.plan.terms.input, &*present.known_outputs());
             if is_wanted(calls.take_rules(&Rules::default()).as_ref(), values) == Some(false) {
                 return Ok((command, reason));
             }

@@ -37,7 +37,7 @@ use super::{Api, Scoped};
 use crate::{
     model::{Rejected, functions::function_of},
     resources::workers::{
-        CallLease, HeardPoll, PollContext, RECENT_FAILURES_MAX, TakeLimits, Workers,
+        CallLease, PollContext, PollOutcome, RECENT_FAILURES_MAX, TakeLimits, Workers,
         protocol::{WorkerLine, WorkerList, WorkerOrders, WorkerPoll, WorkerQueue},
     },
 };
@@ -188,8 +188,8 @@ impl Api {
             foreign: &foreign,
             is_taken_over: &is_taken_over,
         };
-        let HeardPoll { mut orders, has_news, late, unclaimed } =
-            workers.hear((poll, results), &context)?;
+        let PollOutcome { mut orders, has_news, late, unclaimed } =
+            workers.handle_poll((poll, results), &context)?;
         drop(receipt);
         unclaimed.iter().for_each(|lease| self.wake_call_of(lease));
         if !late.is_empty() {

@@ -35,7 +35,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Execution;
 use crate::{
-    model::{Growing, Rejected},
+    model::{Rejected, VersionedTable},
     resources::{ProtocolSupport, Resource},
 };
 
@@ -68,7 +68,7 @@ impl Execution {
 
 /// The shards that this node sends messages to, and the acceptors among them.
 pub(crate) struct Protocols {
-    shards: Growing<BTreeMap<String, Arc<Shard>>>,
+    shards: VersionedTable<BTreeMap<String, Arc<Shard>>>,
     /// The configured acceptors. If there are none, the first resources with peers are used.
     acceptors: Vec<String>,
     strangers: Strangers,
@@ -102,7 +102,7 @@ impl Protocols {
         for one in of {
             shards.extend(Shard::open(one, tasks)?.map(|it| (one.name.clone(), Arc::new(it))));
         }
-        Ok(Self { shards: Growing::new(shards), acceptors, strangers: Strangers::default() })
+        Ok(Self { shards: VersionedTable::new(shards), acceptors, strangers: Strangers::default() })
     }
 
     pub(crate) fn add(&self, shards: Vec<(String, Arc<Shard>)>) {
@@ -127,7 +127,7 @@ impl Protocols {
             Decide::Paxos => Algorithm::Paxos,
         };
         for Branch { name, resource, .. } in branches {
-            match resources.get(resource).map(|known| known.speaks_with_peers()) {
+            match resources.get(resource).map(|known| known.protocol_support()) {
                 Some(ProtocolSupport::No(why)) => return Err(unsupported(Some(name), why)),
                 Some(ProtocolSupport::NotKnown { is_down: false }) => {
                     return Err(Rejected::NotReady);
@@ -150,7 +150,7 @@ impl Protocols {
     ) -> Result<Vec<String>, Rejected> {
         for name in &self.acceptors {
             if let Some(ProtocolSupport::No(why)) =
-                resources.get(name).map(|one| one.speaks_with_peers())
+                resources.get(name).map(|one| one.protocol_support())
             {
                 return Err(unsupported(None, format!("acceptor: {why}")));
             }
@@ -159,7 +159,7 @@ impl Protocols {
             return Ok(self.acceptors.clone());
         }
         let mut some_may_come = false;
-        let first = resources.values().filter(|one| match one.speaks_with_peers() {
+        let first = resources.values().filter(|one| match one.protocol_support() {
             ProtocolSupport::Yes => true,
             ProtocolSupport::No(_) => false,
             ProtocolSupport::NotKnown { .. } => {
@@ -191,7 +191,7 @@ impl Protocols {
             self.shards.get(name)?.caller.call(Method::GET, "/v1/check", Vec::new(), CHECK_WITHIN);
         let (_, body) = answer.await.ok()?;
         let knows = serde_json::from_slice::<Check>(&body).ok()?.knows?;
-        let speaks = |one: &&Arc<Resource>| matches!(one.speaks_with_peers(), ProtocolSupport::Yes);
+        let speaks = |one: &&Arc<Resource>| matches!(one.protocol_support(), ProtocolSupport::Yes);
         let speaking = resources.values().filter(speaks).map(|one| &one.name);
         let others: BTreeSet<_> = speaking.chain(&self.acceptors).filter(|o| *o != name).collect();
         let strangers = others.iter().filter(|other| !knows.peers.contains(other));
@@ -274,7 +274,7 @@ impl Execution {
                 self.hear(message);
             }
             // Another node may be at work. The message is lost, which the protocols allow.
-            Peer::Shard(name) if self.role.ownership().why_kept_off(name).is_some() => {}
+            Peer::Shard(name) if self.role.ownership().why_resource_is_barred(name).is_some() => {}
             Peer::Shard(name) => match self.protocols.shards.get(name) {
                 Some(shard) => shard.outbox.put(message),
                 None => self.protocols.strangers.dropped(format!("no resource is called `{name}`")),

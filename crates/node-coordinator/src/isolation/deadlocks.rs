@@ -122,7 +122,7 @@ impl Isolation {
     /// Whether the branches of a new transaction prepare one after the other.
     pub(crate) fn goes_in_order(&self, branches: &[Branch]) -> bool {
         let mut at = branches.iter().filter_map(|branch| self.resources.get(&branch.resource));
-        branches.len() > 1 && at.any(|resource| resource.is_orderly())
+        branches.len() > 1 && at.any(|resource| resource.prepares_sequentially())
     }
 
     /// Notes that a transaction collided with others and continues as another run.
@@ -281,7 +281,7 @@ async fn poll_waits(isolation: Arc<Isolation>, resource: Arc<Resource>) {
         let is_between_branches = |wait: &Wait| {
             matches!((&wait.waiter, &wait.holder), (Party::Branch(_), Party::Branch(_)))
         };
-        if resource.is_orderly() && answer.iter().flatten().any(is_between_branches) {
+        if resource.prepares_sequentially() && answer.iter().flatten().any(is_between_branches) {
             resource.collided();
         }
         isolation.learn_hot_rows(&resource, answer.as_deref().unwrap_or_default());

@@ -31,7 +31,7 @@ use handfast_node_base::{
     },
     problem::Problem,
 };
-use handfast_node_features::locks::{self, Asker, ListLocks, Locks};
+use handfast_node_features::locks::{self, ListLocks, LockRequester, Locks};
 use handfast_wire as wire;
 use tokio::time::{sleep, timeout};
 
@@ -88,7 +88,7 @@ impl Isolation {
         }
         let taken = match &self.locks {
             NamedLocks::Here(locks) => {
-                let asker = Asker { epoch: self.runs.table().epoch, number: 0 };
+                let asker = LockRequester { epoch: self.runs.table().epoch, number: 0 };
                 let taken = locks.take(gid, asker, &wanted.names, wanted.wait).await;
                 taken.map(TakenLocks::Here).map_err(Rejected::from)
             }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use super::{Lifecycle, claims};
 use crate::{
     execution::Shard,
-    model::{GROWTHS_MAX, Growing, checks::Rules},
+    model::{GROWTHS_MAX, VersionedTable, checks::Rules},
     recovery::orphans,
     resources::{NewResource, Resource, ResourceOptions},
 };
@@ -33,7 +33,7 @@ pub(crate) struct ResourceAdditions {
 /// nothing has happened.
 pub struct ResourceChange {
     lifecycle: Arc<Lifecycle>,
-    rules: Arc<Growing<Rules>>,
+    rules: Arc<VersionedTable<Rules>>,
     new: Vec<(config::Resource, NewResource, Option<Shard>)>,
     headers: Vec<(Arc<dyn Participant>, Settings)>,
 }
@@ -48,7 +48,7 @@ impl Lifecycle {
     /// See [`Transactions::change_resources`](crate::Transactions::change_resources).
     pub(crate) fn change_resources(
         self: &Arc<Self>,
-        rules: &Arc<Growing<Rules>>,
+        rules: &Arc<VersionedTable<Rules>>,
         config: &Config,
     ) -> Result<ResourceChange, String> {
         let ResourceAdditions { claimant, start, added, .. } = &self.adding;
@@ -106,7 +106,7 @@ impl ResourceChange {
 
 async fn add(
     lifecycle: &Arc<Lifecycle>,
-    rules: &Arc<Growing<Rules>>,
+    rules: &Arc<VersionedTable<Rules>>,
     new: Vec<(config::Resource, NewResource, Option<Shard>)>,
 ) -> bool {
     let (configured, unlisted): (Vec<_>, Vec<_>) =

@@ -268,7 +268,7 @@ impl Resource {
     }
 
     /// Whether a new transaction should prepare its branches one after the other.
-    pub(crate) fn is_orderly(&self) -> bool {
+    pub(crate) fn prepares_sequentially(&self) -> bool {
         let collided = *self.collided.lock();
         collided.is_some_and(|collided| collided.elapsed() < SEQUENTIAL_PREPARE_FOR)
     }
@@ -276,7 +276,7 @@ impl Resource {
     /// Why it must not be called now: it is down, or another node may have claimed it. `None` if it
     /// may.
     pub(crate) fn down(&self) -> Option<String> {
-        if let Some(why) = self.role.ownership().why_kept_off(&self.name) {
+        if let Some(why) = self.role.ownership().why_resource_is_barred(&self.name) {
             return Some(why);
         }
         let name = &self.name;
@@ -313,12 +313,12 @@ impl Resource {
     /// otherwise each call would wait for a server that hangs.
     fn lacks_claim(&self) -> bool {
         let lacks = |probed: &ProbedState| !probed.is_down && !probed.is_claimed(STALE_AFTER);
-        lacks(&self.probed()) && self.role.ownership().why_kept_off(&self.name).is_none()
+        lacks(&self.probed()) && self.role.ownership().why_resource_is_barred(&self.name).is_none()
     }
 
     /// Whether it can take part in a commit protocol. While a resource is down, its last known
     /// answer counts.
-    pub(crate) fn speaks_with_peers(&self) -> ProtocolSupport {
+    pub(crate) fn protocol_support(&self) -> ProtocolSupport {
         let name = &self.name;
         let kind = self.participant.kind();
         let probed = self.probed();
@@ -351,7 +351,7 @@ impl Resource {
     /// The API's view, without what only the transactions tell: how many are stuck, and since when
     /// the oldest branch is in doubt.
     pub(crate) fn view(&self) -> wire::Resource {
-        let kept_off = self.role.ownership().why_kept_off(&self.name);
+        let kept_off = self.role.ownership().why_resource_is_barred(&self.name);
         let probed = self.probed();
         let health = match (probed.is_down || kept_off.is_some(), probed.scanned_at_ms) {
             (true, _) => wire::Health::Down,

@@ -139,7 +139,7 @@ fn is_outdated(takes: bool, limits: &TakeLimits, is_stopping: bool, has_reported
 
 /// The result of [`Workers::hear`].
 #[derive(Default)]
-pub(crate) struct HeardPoll {
+pub(crate) struct PollOutcome {
     pub(crate) orders: WorkerOrders,
     /// Whether one of the orders is new to the worker.
     pub(crate) has_news: bool,
@@ -268,11 +268,11 @@ impl Workers {
     }
 
     /// Notes a worker, takes its results and renews its leases.
-    pub(crate) fn hear(
+    pub(crate) fn handle_poll(
         &self,
         (poll, results): (&WorkerPoll, Vec<WorkerResult>),
         context: &PollContext<'_>,
-    ) -> Result<HeardPoll, Problem> {
+    ) -> Result<PollOutcome, Problem> {
         let worker = Arc::from(&*poll.worker);
         let lease_ms = self.lease.as_millis() as u64;
         let was_silent = poll.silent_ms >= lease_ms;
@@ -290,7 +290,7 @@ impl Workers {
             (results.collect(), poll.running.iter().map(|text| (text, claimed(text))).collect());
         self.update_and_wake(Some(context.receipt), |state| {
             state.note_worker(&worker, poll, context.scope, !results.is_empty())?;
-            let mut heard = HeardPoll::default();
+            let mut heard = PollOutcome::default();
             heard.orders.lease_ms = lease_ms;
             for ((lease, holder), may_be_late, returned) in results {
                 if may_be_late && !lease.is_undo && !state.table.has_held(&lease) {

@@ -26,5 +26,5 @@ pub use self::service::Groups;
 #[doc(hidden)]
 pub use self::{
     loops::Seen,
-    subscribed::{AtBroker, Side},
+    subscribed::{BrokerProgress, SubscriptionPart},
 };

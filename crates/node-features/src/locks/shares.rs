@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Locks, Refused,
-    transactions::{Asker, Held},
+    transactions::{Held, LockRequester},
 };
 
 /// An answer to [`ListLocks`] gets no further block once it has so many locks.
@@ -26,7 +26,7 @@ const LISTED_MAX: usize = 4_096;
 #[doc(hidden)]
 pub struct TakeLocks {
     pub gid: String,
-    pub asker: Asker,
+    pub asker: LockRequester,
     pub names: Vec<Arc<str>>,
     pub wait: Duration,
 }
@@ -35,7 +35,7 @@ pub struct TakeLocks {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(hidden)]
-pub enum Took {
+pub enum TakeLocksResponse {
     All(Vec<Held>),
     Held(wire::LockHeld),
     Deadlock(String),
@@ -49,22 +49,24 @@ impl Call for TakeLocks {
     const NAME: &'static str = "take-locks";
     /// A second try would wait for the locks of the first.
     const MAY_REPEAT: bool = false;
-    type Response = Took;
+    type Response = TakeLocksResponse;
 }
 
 impl TakeLocks {
-    pub async fn at(self, locks: &Locks) -> Result<Took, Problem> {
+    pub async fn at(self, locks: &Locks) -> Result<TakeLocksResponse, Problem> {
         let ownership = locks.ownership();
         ownership.check().await?;
         locks.check_hold()?;
         let taking = locks.take(&self.gid, self.asker, &self.names, self.wait);
         Ok(match ownership.unless_stopping(taking).await {
-            Some(Ok(taken)) => Took::All(taken.hand_out()),
-            Some(Err(Refused::Held(held))) => Took::Held(held),
-            Some(Err(Refused::Deadlock(cycle))) => Took::Deadlock(cycle),
-            Some(Err(Refused::Damaged(lock))) => Took::Damaged(lock),
-            Some(Err(Refused::Busy(lock))) if ownership.check().await.is_ok() => Took::Busy(lock),
-            Some(Err(Refused::Busy(_))) | None => Took::Interrupted,
+            Some(Ok(taken)) => TakeLocksResponse::All(taken.hand_out()),
+            Some(Err(Refused::Held(held))) => TakeLocksResponse::Held(held),
+            Some(Err(Refused::Deadlock(cycle))) => TakeLocksResponse::Deadlock(cycle),
+            Some(Err(Refused::Damaged(lock))) => TakeLocksResponse::Damaged(lock),
+            Some(Err(Refused::Busy(lock))) if ownership.check().await.is_ok() => {
+                TakeLocksResponse::Busy(lock)
+            }
+            Some(Err(Refused::Busy(_))) | None => TakeLocksResponse::Interrupted,
         })
     }
 }

@@ -24,21 +24,21 @@ use super::service::Locks;
 pub struct Held {
     pub lock: Arc<str>,
     pub(crate) token: u64,
-    pub asker: Asker,
+    pub asker: LockRequester,
 }
 
 /// Identifies the start of a node, or the attempt of a cluster's share, that has asked for a
 /// transaction's locks. It is encoded in the name of the request, and so is stored in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
-pub struct Asker {
+pub struct LockRequester {
     /// The start of the node, or the epoch of the share.
     pub epoch: u32,
     /// The number of the attempt within that share; 0 without shares.
     pub number: u64,
 }
 
-impl Asker {
+impl LockRequester {
     fn new_request(self) -> Box<str> {
         let Self { epoch, number } = self;
         let id = uuid::Uuid::now_v7();
@@ -61,7 +61,7 @@ pub(super) struct Holders(Mutex<HashMap<Box<str>, Vec<Held>>>);
 pub struct Taken {
     locks: Locks,
     gid: Box<str>,
-    asker: Asker,
+    asker: LockRequester,
     held: Vec<Held>,
 }
 
@@ -112,7 +112,7 @@ impl Locks {
     pub async fn take(
         &self,
         gid: &str,
-        asker: Asker,
+        asker: LockRequester,
         names: &[Arc<str>],
         wait: Duration,
     ) -> Result<Taken, Refused> {
@@ -246,7 +246,7 @@ impl Holders {
                 let Wanted { owner: gid, request, .. } = &lease.wanted;
                 let lock = Arc::clone(lock);
                 let token = lease.token;
-                let asker = Asker::of(request);
+                let asker = LockRequester::of(request);
                 held.entry(gid.clone()).or_default().push(Held { lock, token, asker });
             }
         }

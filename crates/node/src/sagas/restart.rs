@@ -195,7 +195,7 @@ impl RestartRun {
         let gid_uses =
             handfast_saga::gid_uses(&definitions.find(saga, Some(version))?.saga.definition);
         let begin = Box::pin(definitions.next_begin(&self.gid, &known, &wanted)).await?;
-        coordinator.api().check_next_try(begin).await?;
+        coordinator.api().check_before_begin(begin).await?;
         let mut restarted = self.response(saga, &wanted);
         if !self.dry_run {
             definitions.mark_restarted(saga, &self.gid).await?;

@@ -71,7 +71,7 @@ impl SagaStarter for Definitions {
             let wanted = wire::RunSaga { version, ..wanted_run(&start)? };
             let request = request(&definitions, &start, &caused, &trace);
             let run = request.checked(wanted, start.terms.is_older).await?;
-            self.transactions.coordinator().api().check_next_try(run.clone()).await?;
+            self.transactions.coordinator().api().check_before_begin(run.clone()).await?;
             Ok(run)
         })
     }

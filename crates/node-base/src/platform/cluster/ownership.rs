@@ -220,7 +220,7 @@ impl Ownership {
 
     /// Why this node must not touch this resource now; `None` if it may.
     #[doc(hidden)]
-    pub fn why_kept_off(&self, resource: &str) -> Option<String> {
+    pub fn why_resource_is_barred(&self, resource: &str) -> Option<String> {
         let state = self.0.borrow();
         let contest = || Some(state.contested.get(resource)?.describe(resource));
         state.why_inactive().or_else(contest)
@@ -386,21 +386,24 @@ mod tests {
         let ownership = settled(2);
         ownership.told("a", others(), None, true);
         assert_eq!(ownership.why_inactive_now(), None);
-        assert!(ownership.why_kept_off("a").is_some_and(|why| why.contains("session 7")));
-        assert_eq!(ownership.why_kept_off("b"), None);
+        assert!(ownership.why_resource_is_barred("a").is_some_and(|why| why.contains("session 7")));
+        assert_eq!(ownership.why_resource_is_barred("b"), None);
         // If all are taken, another node may have taken over while this one slept.
         ownership.told("b", others(), None, true);
         assert!(ownership.why_inactive_now().is_some());
         ownership.told("b", Claim::Ours, None, true);
         ownership.told("a", Claim::Ours, None, true);
-        assert_eq!((ownership.why_inactive_now(), ownership.why_kept_off("a")), (None, None));
+        assert_eq!(
+            (ownership.why_inactive_now(), ownership.why_resource_is_barred("a")),
+            (None, None)
+        );
     }
 
     #[test]
     fn one_that_never_was_closes_all_and_one_that_is_kept_fences() {
         let ownership = settled(2);
         ownership.told("a", others(), None, false);
-        assert!(ownership.why_kept_off("b").is_some());
+        assert!(ownership.why_resource_is_barred("b").is_some());
         let ownership = settled(2);
         ownership.told("a", others(), None, true);
         ownership.0.send_modify(|state| {
@@ -409,6 +412,6 @@ mod tests {
         });
         assert_eq!(ownership.why_inactive_now(), None);
         ownership.told("a", others(), None, true);
-        assert!(ownership.is_fenced() && ownership.why_kept_off("b").is_some());
+        assert!(ownership.is_fenced() && ownership.why_resource_is_barred("b").is_some());
     }
 }

@@ -206,7 +206,7 @@ impl Api {
 
     /// The checks of a start that no repeat would pass. They precede the record of a restart,
     /// which cannot be taken back.
-    pub async fn check_next_try(&self, mut begin: Begin) -> Result<(), Problem> {
+    pub async fn check_before_begin(&self, mut begin: Begin) -> Result<(), Problem> {
         // Another share may hold the gid, so no check may look for it here.
         begin.is_new = true;
         checks::check_times(&begin, self.runs.now_ms())?;

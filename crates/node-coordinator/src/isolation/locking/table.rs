@@ -24,7 +24,7 @@ use handfast_node_base::{
     problem::{Problem, codes},
 };
 use handfast_node_features::locks::{
-    Asker, Held, ListLocks, Refused, ReleaseLocks, TakeLocks, Took,
+    Held, ListLocks, LockRequester, Refused, ReleaseLocks, TakeLocks, TakeLocksResponse,
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
@@ -61,7 +61,7 @@ pub(super) struct Table {
 
 /// One attempt to take a transaction's locks, and the locks that it got.
 struct LockAttempt {
-    asker: Asker,
+    asker: LockRequester,
     state: AttemptState,
     /// Whether a request of this share has asked for them, and their block has not left since.
     is_taken_here: bool,
@@ -83,7 +83,7 @@ enum AttemptState {
 pub(crate) struct PendingLocks {
     locks: Arc<LocksAtOwner>,
     gid: Arc<str>,
-    asker: Asker,
+    asker: LockRequester,
 }
 
 impl OwnersLocks {
@@ -110,7 +110,12 @@ impl OwnersLocks {
 
     /// Whether the locks of an attempt are needed: by a request of this share, or by a run for
     /// which `is_open` returns true.
-    pub(super) fn needs(&self, gid: &str, asker: Asker, is_open: impl Fn(RunId) -> bool) -> bool {
+    pub(super) fn needs(
+        &self,
+        gid: &str,
+        asker: LockRequester,
+        is_open: impl Fn(RunId) -> bool,
+    ) -> bool {
         let state = self.lock().find(gid, asker).map(|entry| entry.state);
         state.is_some_and(|state| match state {
             AttemptState::Taking => true,
@@ -151,14 +156,14 @@ impl Table {
         self.by_gid.get(gid).into_iter().flatten()
     }
 
-    fn find(&mut self, gid: &str, asker: Asker) -> Option<&mut LockAttempt> {
+    fn find(&mut self, gid: &str, asker: LockRequester) -> Option<&mut LockAttempt> {
         self.by_gid.get_mut(gid)?.iter_mut().find(|entry| entry.asker == asker)
     }
 
     fn add(
         &mut self,
         gid: Arc<str>,
-        asker: Asker,
+        asker: LockRequester,
         state: AttemptState,
         held: Vec<Held>,
     ) -> watch::Receiver<()> {
@@ -174,7 +179,7 @@ impl Table {
         gone
     }
 
-    pub(super) fn remove(&mut self, gid: &str, asker: Asker) {
+    pub(super) fn remove(&mut self, gid: &str, asker: LockRequester) {
         let Some(entries) = self.by_gid.get_mut(gid) else { return };
         entries.retain(|entry| entry.asker != asker);
         if entries.is_empty() {
@@ -226,11 +231,11 @@ impl LocksAtOwner {
                 _ = removal.changed() => None,
             };
             let refused = match took.ok_or(Rejected::Stopping)? {
-                Ok(Took::All(held)) => {
+                Ok(TakeLocksResponse::All(held)) => {
                     let noted = self.table.lock().find(gid, asker).map(|it| it.held = held);
                     return noted.map(|()| taking).ok_or(Rejected::Stopping);
                 }
-                Ok(Took::Held(held)) => {
+                Ok(TakeLocksResponse::Held(held)) => {
                     let is_own = held.holders.iter().any(|it| it.transaction && it.owner == gid);
                     // A share may have taken it for this gid, and died before the run began.
                     if is_own && self.sweep(own_block).await > 0 {
@@ -238,15 +243,15 @@ impl LocksAtOwner {
                     }
                     Refused::Held(held)
                 }
-                Ok(Took::Deadlock(cycle)) => Refused::Deadlock(cycle),
-                Ok(Took::Damaged(lock)) => Refused::Damaged(lock),
-                Ok(Took::Busy(lock)) => Refused::Busy(lock),
+                Ok(TakeLocksResponse::Deadlock(cycle)) => Refused::Deadlock(cycle),
+                Ok(TakeLocksResponse::Damaged(lock)) => Refused::Damaged(lock),
+                Ok(TakeLocksResponse::Busy(lock)) => Refused::Busy(lock),
                 Err(why) if why.wire().code != codes::UNKNOWN.name => {
                     // So the next request asks whether a hold is the reason.
                     self.table.are_granted.store(false, Ordering::Relaxed);
                     busy()
                 }
-                Ok(Took::Interrupted) | Err(_) => {
+                Ok(TakeLocksResponse::Interrupted) | Err(_) => {
                     // The next attempt would wait for the locks that this one was granted.
                     drop(taking);
                     self.sweep(own_block).await;
@@ -264,7 +269,7 @@ impl LocksAtOwner {
         gid: &str,
     ) -> Result<(PendingLocks, watch::Receiver<()>), Rejected> {
         let number = self.table.last_attempt.fetch_add(1, Ordering::Relaxed) + 1;
-        let asker = Asker { epoch: self.runs.table().epoch, number };
+        let asker = LockRequester { epoch: self.runs.table().epoch, number };
         let gid = Arc::<str>::from(gid);
         let mut table = self.table.lock();
         if !self.role.takes_new(&gid) {
@@ -330,8 +335,8 @@ mod tests {
 
     const RUN: RunId = RunId { epoch: 1, number: 36 };
 
-    fn asker(epoch: u32) -> Asker {
-        Asker { epoch, number: 1 }
+    fn asker(epoch: u32) -> LockRequester {
+        LockRequester { epoch, number: 1 }
     }
 
     #[test]

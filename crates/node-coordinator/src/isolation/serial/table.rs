@@ -37,7 +37,7 @@ use tokio::{sync::watch, time::timeout_at};
 use self::across::{CrossNodeLockState, LockChangesToReport, NO_RUN, gid_in};
 use super::{LockRequest, metrics::LockMetrics};
 use crate::{
-    model::{Growing, first_run_id, refusal},
+    model::{VersionedTable, first_run_id, refusal},
     resources::Resource,
 };
 
@@ -48,7 +48,7 @@ type Gid = Arc<str>;
 /// The locks of a node's databases.
 pub(crate) struct DatabaseLocks {
     /// The lock of each resource that needs one.
-    names: Growing<BTreeMap<String, LockName>>,
+    names: VersionedTable<BTreeMap<String, LockName>>,
     table: Mutex<Table>,
     /// False only if the table is empty, so that other transactions need not lock it. It is set on
     /// the partition's thread, before any effect that the new member must see.
@@ -202,7 +202,7 @@ fn name_locks(names: &mut BTreeMap<String, LockName>, resources: &BTreeMap<Strin
 impl DatabaseLocks {
     pub(crate) fn new() -> Self {
         let (table, is_used, metrics, across) = Default::default();
-        Self { names: Growing::new(BTreeMap::new()), table, is_used, metrics, across }
+        Self { names: VersionedTable::new(BTreeMap::new()), table, is_used, metrics, across }
     }
 
     /// Gives the new ones among these resources their locks.

@@ -56,7 +56,7 @@ impl Present {
     }
 
     /// The outputs that will not change any more, by the names of their branches.
-    pub(crate) fn put_out(&self) -> Vec<(String, Proof)> {
+    pub(crate) fn known_outputs(&self) -> Vec<(String, Proof)> {
         let output = |one: &KnownBranch| Some((one.name.clone(), self.output(one)?));
         self.branches.iter().filter_map(output).collect()
     }
@@ -171,7 +171,7 @@ impl Rules {
         let order = plan::order(&branches)?;
         let input = rules::input_for(&branches[at], &present.plan.terms.input)?;
         let planned = plan::planned(&branches, at, work, &order, input)?;
-        plan::check_calls(&branches[at], &planned.work, input, &present.put_out())?;
+        plan::check_calls(&branches[at], &planned.work, input, &present.known_outputs())?;
         Ok(planned)
     }
 
@@ -287,7 +287,7 @@ impl Rules {
         {
             return changed("retries");
         }
-        let outputs = present.put_out();
+        let outputs = present.known_outputs();
         plan::check_outputs(&branches[at], &outputs)?;
         plan::check_calls(&branches[at], &wanted.work, input, &outputs)?;
         Ok((wanted.work, wanted.uses))

@@ -71,7 +71,7 @@ pub(super) fn check_result(
 ) -> Result<(), Problem> {
     let mut plan = Plan::clone(&present.plan);
     plan.terms.rules = vec![(at, new.clone())];
-    let filling = Filling::for_rules(plan, present.put_out());
+    let filling = Filling::for_rules(plan, present.known_outputs());
     let Verdict::Refuse(refusal) = verdict(&filling, at, now_ms) else { return Ok(()) };
     let of_conditions = [&codes::CONDITION_FAILED, &codes::REQUIRE_FAILED, &codes::LIST_FAILED];
     let of_conditions = of_conditions.map(|code| code.name);

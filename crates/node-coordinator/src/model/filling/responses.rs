@@ -12,7 +12,7 @@ use handfast_core::{
     vote::Proof,
 };
 use handfast_node_base::template::{
-    TemplateError, Used, may_use_responses, reads_location, reads_the_same,
+    PlanReads, TemplateError, may_use_responses, reads_location, reads_the_same,
 };
 use handfast_participants::service::ServiceResponse;
 use handfast_saga::{
@@ -208,7 +208,7 @@ impl Filling {
         else {
             return Proof::default();
         };
-        let used = Used::in_plan(&self.plan);
+        let used = PlanReads::in_plan(&self.plan);
         let paths = Vec::from_iter(used.response_reads(name).map(|read| &read.path));
         if paths.is_empty() && !begins_polling {
             return Proof::default();

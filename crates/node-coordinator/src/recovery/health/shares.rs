@@ -46,7 +46,7 @@ async fn seen_by_shares(recovery: &Recovery) -> (Vec<(u8, ResourceAtShare)>, boo
 /// The findings about a resource that the owner reaches, but that the nodes cannot use together.
 pub(super) async fn findings(recovery: &Recovery, resource: &Resource) -> Vec<Finding> {
     let mut found = Vec::from_iter(resource.too_few_connections());
-    found.extend(resource.old_shard().await);
+    found.extend(resource.old_shard_warning().await);
     let mut has_strays = recovery.strays.finding(&resource.name).is_some();
     let (all, _) = seen_by_shares(recovery).await;
     for (share, seen) in all.into_iter().filter(|(_, seen)| seen.resource.name == resource.name) {

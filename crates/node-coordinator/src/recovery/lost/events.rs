@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use handfast_core::{id::BranchId, transaction::Known};
 use handfast_node_base::problem::Problem;
-use handfast_node_features::events::{EVENTS, Events, Head};
+use handfast_node_features::events::{EVENTS, EventHead, Events};
 use handfast_wire as wire;
 use tokio::time::timeout;
 
@@ -21,7 +21,7 @@ use crate::{model::Rejected, recovery::Recovery, runs::LISTED_MAX};
 const PAGE: usize = 1_000;
 
 /// Branches, each with the first of its events.
-type Appends = Vec<(BranchId, Head)>;
+type Appends = Vec<(BranchId, EventHead)>;
 
 /// Adds the branches that have appended events in the lost period, and whose runs the log lacks.
 pub(super) async fn add_committed(
@@ -49,7 +49,7 @@ pub(super) async fn add_committed(
     if lost.len() > LISTED_MAX {
         loss.incomplete.push(format!("`{EVENTS}` has more committed branches than are listed"));
     }
-    for (id, Head { kind, stream, position, .. }) in lost.into_iter().take(LISTED_MAX) {
+    for (id, EventHead { kind, stream, position, .. }) in lost.into_iter().take(LISTED_MAX) {
         let gid = marked.get(&id.run).map(|(gid, _)| gid.clone());
         if gid.is_none() {
             loss.incomplete.push(format!(

@@ -148,7 +148,7 @@ impl Resource {
     }
 
     /// The warning about a shard that does not show the owner's claim, and so has only one floor.
-    pub(crate) async fn old_shard(&self) -> Option<Finding> {
+    pub(crate) async fn old_shard_warning(&self) -> Option<Finding> {
         let is_shard = self.probed().peer.is_some();
         let sharing =
             self.role.ownership().members().and(self.participant.sharing().filter(|_| is_shard))?;

@@ -36,7 +36,7 @@ use super::{
     checks,
     loops::Loops,
     parking::Retries,
-    subscribed::AtBroker,
+    subscribed::BrokerProgress,
     troubles::{Activity, Troubles},
     view,
 };
@@ -63,7 +63,7 @@ pub(super) struct Shared {
     /// The groups of subscriptions.
     pub reserved: Mutex<BTreeSet<String>>,
     /// How far each subscription to a broker has read, by name.
-    pub at_brokers: Mutex<BTreeMap<String, AtBroker>>,
+    pub at_brokers: Mutex<BTreeMap<String, BrokerProgress>>,
     pub loops: Loops,
     pub retries: Mutex<Retries>,
     /// Reports that the log was lost or restored. It never suspends the groups, since a group may

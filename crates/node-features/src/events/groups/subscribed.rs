@@ -16,7 +16,7 @@ use super::{Groups, checks, troubles::Activity};
 /// A part of a subscription. One may go on working while another fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[doc(hidden)]
-pub enum Side {
+pub enum SubscriptionPart {
     /// The part that takes the events of the subscription's group.
     Group,
     /// The part that reads a broker, or publishes.
@@ -28,7 +28,7 @@ pub enum Side {
 /// How far a subscription has read its broker.
 #[derive(Clone, Copy, Debug, Default)]
 #[doc(hidden)]
-pub struct AtBroker {
+pub struct BrokerProgress {
     /// The messages that wait there; `None` if the broker does not tell.
     pub waiting: Option<u64>,
     /// The subscription has handled or held every message that the broker had at this time.
@@ -38,12 +38,12 @@ pub struct AtBroker {
 impl Groups {
     /// How far a subscription has read its broker.
     #[doc(hidden)]
-    pub fn at_broker(&self, name: &str) -> AtBroker {
+    pub fn at_broker(&self, name: &str) -> BrokerProgress {
         self.0.at_brokers.lock().get(name).copied().unwrap_or_default()
     }
 
     #[doc(hidden)]
-    pub fn set_at_broker(&self, name: &str, at: AtBroker) {
+    pub fn set_at_broker(&self, name: &str, at: BrokerProgress) {
         self.0.at_brokers.lock().insert(name.into(), at);
     }
 
@@ -110,7 +110,7 @@ impl Groups {
 
     /// Shows why a subscription does not go on, or that it does again.
     #[doc(hidden)]
-    pub fn set_trouble(&self, name: &str, side: Side, why: Option<String>) {
+    pub fn set_trouble(&self, name: &str, side: SubscriptionPart, why: Option<String>) {
         let troubles = &self.0.troubles;
         let activity = Activity::Subscription(side);
         let Some(why) = why else { return troubles.succeeded(name, activity) };

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 
-use super::Side;
+use super::SubscriptionPart;
 
 /// An activity of a group that can fail. One activity may go on working while another fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,7 +20,7 @@ pub(super) enum Activity {
     /// Reading the full events for a worker.
     Bodies,
     /// A part of the subscription that owns the group.
-    Subscription(Side),
+    Subscription(SubscriptionPart),
 }
 
 type ByGroup = BTreeMap<Arc<str>, BTreeMap<Activity, String>>;

@@ -18,7 +18,7 @@ use crate::events::Events;
 
 /// An event without its data.
 #[doc(hidden)]
-pub struct Head {
+pub struct EventHead {
     /// The event's id, or its position if it has none.
     pub id: String,
     pub kind: String,
@@ -30,7 +30,7 @@ pub struct Head {
     pub causationid: Option<String>,
 }
 
-impl Head {
+impl EventHead {
     /// The branch that its id names. A branch gives `<branch>/<index>` to events without an id.
     pub fn branch(&self) -> Option<BranchId> {
         let (branch, index) = self.id.split_once('/')?;
@@ -78,7 +78,7 @@ impl Events {
         &self,
         after: Position,
         limit: usize,
-    ) -> Result<(Vec<Head>, Position), Problem> {
+    ) -> Result<(Vec<EventHead>, Position), Problem> {
         self.read_page(move |store| {
             let mut heads = Vec::new();
             let to = store.read(after, &Filter::default(), limit, &mut |event| {
@@ -119,11 +119,11 @@ pub(crate) fn attribute(fields: &BTreeMap<String, &RawValue>, name: &str) -> Opt
     Some(text).filter(|text: &String| !text.is_empty())
 }
 
-fn head(event: &Recorded<'_>) -> Head {
+fn head(event: &Recorded<'_>) -> EventHead {
     let fields: BTreeMap<String, &RawValue> =
         serde_json::from_slice(event.metadata).unwrap_or_default();
     let text = |name| attribute(&fields, name);
-    Head {
+    EventHead {
         id: event.id.map_or_else(|| event.position.to_string(), Into::into),
         kind: event.event_type.into(),
         source: text("source"),

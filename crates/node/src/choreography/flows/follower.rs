@@ -14,7 +14,7 @@ use handfast_node_base::{
     platform::partition_host::NotAsked,
     problem::{Problem, codes},
 };
-use handfast_node_features::events::Head;
+use handfast_node_features::events::EventHead;
 use handfast_runtime::{NotTaken, now_ms};
 use tokio::time::{sleep, timeout};
 
@@ -157,7 +157,7 @@ impl Follower {
     }
 
     /// Returns when the runs have these events on disk.
-    async fn give(&self, heads: Vec<Head>) -> Result<(), Problem> {
+    async fn give(&self, heads: Vec<EventHead>) -> Result<(), Problem> {
         let (machines, rules) = (&self.flows.runs().machines, self.flow.state.lock().rules.clone());
         let mut waiting = Vec::new();
         for (correlationid, event) in heads.into_iter().filter_map(|it| self.of_run(&rules, it)) {
@@ -185,8 +185,9 @@ impl Follower {
     }
 
     /// The correlation id of an event's run, and what the run keeps of it.
-    fn of_run(&self, rules: &Rules, head: Head) -> Option<(String, Event)> {
-        let Head { id, kind, source, stream, position, at_ms, correlationid, causationid } = head;
+    fn of_run(&self, rules: &Rules, head: EventHead) -> Option<(String, Event)> {
+        let EventHead { id, kind, source, stream, position, at_ms, correlationid, causationid } =
+            head;
         let definition = rules.definition();
         let own = || (kind == definition.start).then(|| id.clone());
         let correlationid = correlationid.or_else(own)?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use handfast_node_base::{config::Action, platform::backoff::Backoff};
-use handfast_node_features::events::groups::Side;
+use handfast_node_features::events::groups::SubscriptionPart;
 use tokio::time::timeout;
 
 use super::{
@@ -29,7 +29,7 @@ impl Subscriber {
             };
             self.context.ownership.check().await?;
             shown.get_or_insert_with(|| Shown(self));
-            self.stumble(Side::Action, why, &mut backoff).await;
+            self.stumble(SubscriptionPart::Action, why, &mut backoff).await;
         }
     }
 
@@ -83,6 +83,6 @@ struct Shown<'a>(&'a Subscriber);
 
 impl Drop for Shown<'_> {
     fn drop(&mut self) {
-        self.0.goes_on(Side::Action);
+        self.0.goes_on(SubscriptionPart::Action);
     }
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration}
 
 use handfast_brokers::{Broker, Consumer, Incoming, Start};
 use handfast_node_base::platform::backoff::Backoff;
-use handfast_node_features::events::groups::Side;
+use handfast_node_features::events::groups::SubscriptionPart;
 use handfast_wire::GroupStart;
 
 use super::{
@@ -32,7 +32,7 @@ pub(super) async fn run(subscriber: Arc<Subscriber>) {
         let Err(why) = consume(&subscriber, created_at_ms, &mut backoff).await;
         lag::forget(&subscriber);
         let why = format!("{} is not read: {why}", subscriber.origin());
-        subscriber.stumble(Side::Broker, why, &mut backoff).await;
+        subscriber.stumble(SubscriptionPart::Broker, why, &mut backoff).await;
     }
 }
 
@@ -52,7 +52,7 @@ async fn consume(
         broker.subscribe(&settings.from, &name, Start::Oldest).await
     };
     let consumer = consumer.map_err(|why| why.to_string())?;
-    subscriber.goes_on(Side::Broker);
+    subscriber.goes_on(SubscriptionPart::Broker);
     let (meter, ids) = (consumer.meter(), GivenIds::new(subscriber, note.given));
     tokio::select! {
         failed = read(subscriber, consumer, ids, backoff) => failed,

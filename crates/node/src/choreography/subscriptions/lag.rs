@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
 use handfast_brokers::{Meter, ReadProgress};
-use handfast_node_features::events::groups::AtBroker;
+use handfast_node_features::events::groups::BrokerProgress;
 use handfast_runtime::now_ms;
 
 use super::subscriber::Subscriber;
@@ -31,7 +31,7 @@ pub(super) async fn measure(subscriber: &Subscriber, meter: Option<Box<dyn Meter
 }
 
 fn catch_up(
-    at: &mut AtBroker,
+    at: &mut BrokerProgress,
     behind: &mut VecDeque<(u64, ReadProgress)>,
     now: (u64, ReadProgress),
 ) {
@@ -48,5 +48,5 @@ fn catch_up(
 /// Shows that nothing is known of the messages that wait.
 pub(super) fn forget(Subscriber { groups, settings, .. }: &Subscriber) {
     let at = groups.at_broker(&settings.name);
-    groups.set_at_broker(&settings.name, AtBroker { waiting: None, ..at });
+    groups.set_at_broker(&settings.name, BrokerProgress { waiting: None, ..at });
 }

@@ -16,7 +16,7 @@ use handfast_node_base::{
     platform::backoff::Backoff,
     template::broker_message::{MessageForm, check_values, uri_reference},
 };
-use handfast_node_features::events::groups::Side;
+use handfast_node_features::events::groups::SubscriptionPart;
 use handfast_wire::{StoredEvent, TakenEvent};
 use serde::Serialize;
 
@@ -106,9 +106,9 @@ pub(super) async fn run(
         if let Some(why) = trouble {
             relay.limits.clear();
             let why = format!("`{resource}` does not take events: {why}");
-            subscriber.stumble(Side::Broker, why, backoff).await;
+            subscriber.stumble(SubscriptionPart::Broker, why, backoff).await;
         } else if kept.is_empty() {
-            subscriber.goes_on(Side::Broker);
+            subscriber.goes_on(SubscriptionPart::Broker);
         }
         if is_paused && kept.is_empty() {
             kept_until = Instant::now() + KEEP;

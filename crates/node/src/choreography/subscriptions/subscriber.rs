@@ -11,7 +11,7 @@ use handfast_node_base::{
 use handfast_node_coordinator::Transactions;
 use handfast_node_features::events::{
     Events,
-    groups::{Groups, Side},
+    groups::{Groups, SubscriptionPart},
 };
 use handfast_wire as wire;
 use prometheus_client::metrics::{counter::Counter, family::Family};
@@ -142,15 +142,15 @@ impl Subscriber {
     }
 
     /// Pauses after a failure, and shows it if it is a broker's or lasts.
-    pub async fn stumble(&self, side: Side, why: String, backoff: &mut Backoff) {
-        if side == Side::Broker || backoff.next() >= PAUSE_OF_TROUBLE {
+    pub async fn stumble(&self, side: SubscriptionPart, why: String, backoff: &mut Backoff) {
+        if side == SubscriptionPart::Broker || backoff.next() >= PAUSE_OF_TROUBLE {
             self.groups.set_trouble(self.name(), side, Some(why));
         }
         backoff.wait().await;
     }
 
     /// Notes that this side works.
-    pub fn goes_on(&self, side: Side) {
+    pub fn goes_on(&self, side: SubscriptionPart) {
         self.groups.set_trouble(self.name(), side, None);
     }
 

@@ -8,7 +8,7 @@ use handfast_node_base::{
     platform::backoff::Backoff,
 };
 use handfast_node_coordinator::next_try::TryStarter::Subscription;
-use handfast_node_features::events::groups::Side;
+use handfast_node_features::events::groups::SubscriptionPart;
 use handfast_wire::{StoredEvent, TakenEvent};
 
 use super::{
@@ -30,7 +30,7 @@ pub(super) async fn run(subscriber: Arc<Subscriber>) {
     loop {
         subscriber.context.ownership.until_active().await;
         let Err(why) = work(&subscriber, &mut backoff).await;
-        subscriber.stumble(Side::Group, why.to_string(), &mut backoff).await;
+        subscriber.stumble(SubscriptionPart::Group, why.to_string(), &mut backoff).await;
     }
 }
 
@@ -39,7 +39,7 @@ async fn work(
     backoff: &mut Backoff,
 ) -> Result<Infallible, NotHandled> {
     subscriber.join().await?;
-    subscriber.goes_on(Side::Group);
+    subscriber.goes_on(SubscriptionPart::Group);
     if let Action::Publish { broker, to } = &subscriber.settings.action {
         return relay::run(subscriber, broker, to, backoff).await;
     }

@@ -18,13 +18,13 @@ pub(crate) const GROWTHS_MAX: usize = 1_000;
 
 /// Dereferences to its newest version. All versions are kept, so a reader takes no lock, writes no
 /// shared counter, and may keep its reference.
-pub(crate) struct Growing<T> {
+pub(crate) struct VersionedTable<T> {
     versions: Box<[OnceLock<Box<T>>]>,
     newest: AtomicUsize,
     writing: Mutex<()>,
 }
 
-impl<T> Growing<T> {
+impl<T> VersionedTable<T> {
     pub(crate) fn new(first: T) -> Self {
         let later = (0..=GROWTHS_MAX).map(|_| OnceLock::new());
         let versions = [OnceLock::from(Box::new(first))].into_iter().chain(later).collect();
@@ -48,7 +48,7 @@ impl<T> Growing<T> {
     }
 }
 
-impl<T> Deref for Growing<T> {
+impl<T> Deref for VersionedTable<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn a_reader_keeps_its_version_and_the_next_one_gets_the_newest() {
-        let table = Growing::new(0);
+        let table = VersionedTable::new(0);
         let first: &usize = &table;
         (0..GROWTHS_MAX).for_each(|_| table.grow(|count| *count += 1));
         assert_eq!((*first, *table), (0, GROWTHS_MAX));
