@@ -29,11 +29,13 @@ pub fn make(content: &Content) -> Result<PathBuf> {
 
     let mut metadata = format!(
         "Metadata-Version: 2.4\nName: handfast-cli\nVersion: {version}\nSummary: {SUMMARY}\n\
-         License-Expression: {LICENSE}\n"
+         License-Expression: {LICENSE}\nDescription-Content-Type: text/plain\n"
     );
     for file in content.licenses.files()? {
         writeln!(metadata, "License-File: {file}")?;
     }
+    // The long description follows an empty line.
+    writeln!(metadata, "\n{SUMMARY}\n\nThis wheel installs the program `handfast`.")?;
     tree.write(&format!("{info}/METADATA"), metadata)?;
     let wheel = "Wheel-Version: 1.0\nGenerator: handfast-xtask\nRoot-Is-Purelib: false";
     tree.write(&format!("{info}/WHEEL"), format!("{wheel}\nTag: {tag}\n"))?;
