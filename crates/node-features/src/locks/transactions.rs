@@ -23,7 +23,7 @@ use super::service::Locks;
 #[doc(hidden)]
 pub struct Held {
     pub lock: Arc<str>,
-    pub(crate) token: u64,
+    pub token: u64,
     pub asker: LockRequester,
 }
 

@@ -161,16 +161,13 @@ mod tests {
     use super::*;
 
     fn queue(saga: &str, workers: usize, oldest_waiting_ms: u64) -> WorkerQueue {
-        let (resource, saga) = ("workers".into(), saga.into());
-        WorkerQueue {
-            resource,
-            saga,
-            workers,
-            running: 0,
-            overdue: 0,
-            waiting: 1,
-            oldest_waiting_ms,
-        }
+        let mut queue = WorkerQueue::default();
+        queue.resource = "workers".into();
+        queue.saga = saga.into();
+        queue.workers = workers;
+        queue.waiting = 1;
+        queue.oldest_waiting_ms = oldest_waiting_ms;
+        queue
     }
 
     #[test]
@@ -190,8 +187,8 @@ mod tests {
     #[test]
     fn odd_names_and_versions_beyond_the_limit_are_summed() {
         let versions = (0..SERIES_MAX + 2).map(|it| queue(&format!("s@{it}"), 1, it as u64));
-        let queues = versions.chain([queue("a\"b@1", 1, 0)]).collect();
-        let list = WorkerList { queues, ..WorkerList::default() };
+        let mut list = WorkerList::default();
+        list.queues = versions.chain([queue("a\"b@1", 1, 0)]).collect();
         let series = series_of_queues(&list);
         let others = &series[&vec![("resource", "workers"), ("saga", "(others)")]];
         assert_eq!((series.len(), others.waiting, others.oldest_waiting_ms), (101, 3, 1));
