@@ -83,6 +83,9 @@ pub use self::{
 pub const ANSWER_BYTES_MAX: usize = 64 * 1024;
 /// The maximum number of branches that one [`prune`] deletes.
 pub const PRUNE_MAX: u64 = 1_000;
+/// Stands in `ended_answer` while a step's work runs, so a later call sees it only if that work has
+/// committed by itself. All SDKs know it.
+pub(crate) const UNFINISHED: &[u8] = b"unfinished";
 
 /// The result of the work.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,6 +151,20 @@ pub enum Error {
     /// or the database did so while the work ran.
     #[error("the transaction ended while the work ran")]
     Ended,
+    /// The work of an earlier call has committed by itself, and has not finished. Another call
+    /// would repeat that part, and an undo would leave it.
+    #[error(
+        "an earlier attempt has committed a part of its work by itself: remove that commit from \
+         the code, take that part back, and set `ended_answer` to NULL in `handfast_barrier` for \
+         the gid `{gid}` and the branch `{branch}`"
+    )]
+    #[non_exhaustive]
+    PartlyCommitted {
+        /// The gid of the barrier's row.
+        gid: String,
+        /// The branch of that row.
+        branch: String,
+    },
     /// Handfast has already asked for this mark, and was answered that the local transaction will
     /// never commit. So the message is dropped. Roll back.
     #[error("the local transaction comes after it was asked for")]
@@ -267,6 +284,10 @@ pub(crate) enum Claim {
 pub(crate) async fn claim<T: Transaction>(call: &Call, tx: &mut T) -> Result<Claim, Error> {
     // The row ages only from the end of the run's waits, because an undo may need it then.
     let mut row = tx.claim(call, now_ms().saturating_add(call.keep_ms)).await?;
+    if row.ended.is_none() && row.ended_answer.as_deref() == Some(UNFINISHED) {
+        let (gid, branch) = (call.gid().into(), call.branch().into());
+        return Err(Error::PartlyCommitted { gid, branch });
+    }
     match row.meet(call.kind())? {
         Meeting::Known(settled) => Ok(Claim::Settled(settled)),
         Meeting::New(settled) => {

@@ -24,7 +24,7 @@ use super::{
     declaration::{Function, Running},
     failure::FailureKind,
 };
-use crate::barrier::{self, Call, CallKind, Claim, Settled, Verdict};
+use crate::barrier::{self, Call, CallKind, Claim, Row, Settled, Verdict};
 
 /// Succeeds if the barrier's table exists. Creating it needs more rights, even if it does.
 #[allow(dead_code, reason = "only the drivers use it")]
@@ -187,6 +187,8 @@ async fn behind_barrier<T: barrier::Transaction>(
         Claim::Work(row) => row,
         Claim::Settled(settled) => return Ok(settled),
     };
+    // No driver can be made to refuse the function's own `COMMIT`. The result replaces this mark.
+    tx.write(&call, &Row { ended_answer: Some(barrier::UNFINISHED.into()), ..row.clone() }).await?;
     let step_output = String::from_utf8(row.begun_answer.clone().unwrap_or_default())?;
     let running = work.run(tx.connection(), attempt, &step_output);
     let verdict = match async { running?.await }.await {
