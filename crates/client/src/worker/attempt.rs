@@ -99,6 +99,20 @@ impl Attempt {
         tracing::info_span!("handfast_call", gid, saga, step, verb, attempt, traceparent)
     }
 
+    /// The result of a call whose input does not fit its type.
+    pub(super) fn unreadable_input(&self, why: &str) -> Failure {
+        if self.is_undo() || !self.saga.is_step_after_function(self.branch_index) {
+            return Failure::bad_input("input", why);
+        }
+        // The code is wrong and not the input, so a refusal would abort every run under way.
+        let message = format!(
+            "this worker cannot read an input that an earlier step of {} has read: {why}; keep the \
+             old type for this version, and give the new type a new version",
+            self.saga.label()
+        );
+        Failure::named("ChangedInput", &message)
+    }
+
     pub(super) fn write_output<O: Data>(&self, output: &O) -> Result<String, serde_json::Error> {
         let json = serde_json::to_string(output)?;
         if let Err(why) = values::read::<O>(&json) {

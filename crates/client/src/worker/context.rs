@@ -71,7 +71,7 @@ impl<I: DeserializeOwned> Context<I> {
     pub(super) fn read(attempt: &Arc<Attempt>) -> Result<Self, Failure> {
         let arguments = Arguments::read(attempt)?;
         let input = values::read(arguments.input.text());
-        let input = input.map_err(|why| Failure::bad_input("input", &why))?;
+        let input = input.map_err(|why| attempt.unreadable_input(&why))?;
         let key = format!("{}/{}", attempt.call.gid, attempt.call.branch);
         attempt.has_begun.store(true, Relaxed);
         Ok(Self { input, attempt: Arc::clone(attempt), arguments, key })

@@ -94,6 +94,18 @@ impl Declaration {
         self.branches.iter().filter_map(|it| Some((&it.branch, it.functions.as_ref()?)))
     }
 
+    /// Whether the branch at this index is a step that runs only after a function has been done.
+    pub fn is_step_after_function(&self, at: usize) -> bool {
+        let is_step = |branch: &Branch| branch.kind == Some(BranchKind::Step);
+        let is_always_done = |DeclaredBranch { branch, functions }: &DeclaredBranch| {
+            let may_be_skipped = branch.only_if.is_some() || branch.for_each.is_some();
+            functions.is_some() && is_step(branch) && !may_be_skipped && branch.on_refusal.is_none()
+        };
+        let is_in_order = self.branches[..=at].iter().all(|it| it.branch.after.is_none());
+        let follows_function = is_in_order && self.branches[..at].iter().any(is_always_done);
+        is_step(&self.branches[at].branch) && follows_function
+    }
+
     pub fn add(&mut self, branch: Branch, act: Function, install_barrier: Option<InstallBarrier>) {
         let functions = StepFunctions {
             act,
