@@ -49,6 +49,9 @@ pub enum WorkerError {
         /// The number of results that the node did not take.
         unreported: usize,
     },
+    /// The runtime on which the worker was started has shut down, so no function can run.
+    #[error("the worker's runtime has shut down: start it on a runtime that outlives it")]
+    RuntimeEnded,
     /// The system has refused the worker's thread or its signal handlers, or that thread has
     /// panicked.
     #[error("failed to run the worker: {0}")]
@@ -234,8 +237,8 @@ impl Worker {
     }
 
     /// Waits until the worker has ended by itself: after a refusal that cannot pass, such as that
-    /// of its token's rights, or because its embedded node is closed. [`stop`](Self::stop) then
-    /// returns the error.
+    /// of its token's rights, or because its embedded node is closed or its runtime has shut down.
+    /// [`stop`](Self::stop) then returns the error.
     pub async fn ended(&self) {
         self.poller.reached(Phase::Ended).await;
     }

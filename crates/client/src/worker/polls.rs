@@ -130,13 +130,20 @@ impl Poller {
 
     /// Works until the worker has stopped, or cannot go on.
     pub async fn work(&self) -> Result<(), WorkerError> {
+        let mut has_lost_runtime = false;
         let ended = tokio::select! {
             error = self.take_calls() => Err(error),
             reported = self.report_results() => reported,
-            () = self.limit_stop() => Ok(()),
+            () = async {
+                has_lost_runtime = self.stop_with_runtime().await;
+                self.limit_stop().await;
+            } => Ok(()),
         };
         self.calls.cancel_all();
         ended?;
+        if has_lost_runtime {
+            return Err(WorkerError::RuntimeEnded);
+        }
         match (self.calls.running(), self.calls.unsettled()) {
             (_, 0) => Ok(()),
             (running, all) => Err(WorkerError::Unfinished { running, unreported: all - running }),
@@ -295,9 +302,25 @@ impl Poller {
         self.calls.report_again(vec![failure]);
     }
 
-    /// Cancels the functions after the grace, and returns if the worker does not end then.
+    /// Waits until the worker begins to stop. It does so by itself, and returns `true`, if the
+    /// runtime of its functions shuts down: it would otherwise take and return calls for ever.
+    async fn stop_with_runtime(&self) -> bool {
+        let mut phase = self.phase.subscribe();
+        let task = self.runtime.spawn(async move {
+            let _ = phase.wait_for(|now| *now > Phase::Taking).await;
+        });
+        tokio::select! {
+            biased;
+            () = self.reached(Phase::Draining) => false,
+            Err(_) = task => {
+                self.advance(Phase::Draining);
+                true
+            }
+        }
+    }
+
+    /// Cancels a stopping worker's functions after the grace, and returns if it does not end then.
     async fn limit_stop(&self) {
-        self.reached(Phase::Draining).await;
         tracing::info!(running = self.calls.running(), "the worker takes no more calls");
         let last_reports = async {
             while self.calls.running() > 0 {
