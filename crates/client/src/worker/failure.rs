@@ -63,15 +63,20 @@ impl Failure {
     }
 
     fn of_error(kind: &str, error: &dyn StdError, place: &Location<'_>) -> Self {
-        let mut stack = format!("at {place}");
+        let (mut message, mut stack) = (error.to_string(), format!("at {place}"));
         for cause in successors(error.source(), |&cause| cause.source()).take(CAUSES_MAX) {
-            stack += &format!("\ncaused by: {}", cut(&cause.to_string(), TYPE_BYTES_MAX));
+            let cause = cause.to_string();
+            stack += &format!("\ncaused by: {}", cut(&cause, TYPE_BYTES_MAX));
+            // Many places show only the message, and tokio-postgres's is just "db error".
+            if !message.contains(&cause) {
+                message += &format!(": {cause}");
+            }
         }
         let backtrace = Backtrace::capture();
         if backtrace.status() == BacktraceStatus::Captured {
             stack += &format!("\n{backtrace}");
         }
-        Self(FailureKind::Error(exception(kind, &error.to_string(), &stack).into()))
+        Self(FailureKind::Error(exception(kind, &message, &stack).into()))
     }
 }
 
