@@ -8,13 +8,13 @@ use std::{
 
 use handfast_client::{
     Error, Handfast, Outcome, Retry,
-    wire::Branch,
-    worker::{Context, Failure, Output, PostgresPool, Saga},
+    wire::{Branch, OnExhausted},
+    worker::{Context, Data, Failure, Output, PostgresPool, Saga, WorkerError},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, MySqlPool, sqlite::SqlitePoolOptions};
-use tokio::sync::mpsc::unbounded_channel;
+use tokio::{runtime, sync::mpsc::unbounded_channel, time::timeout};
 
 use crate::{
     barrier::beds::server,
@@ -110,6 +110,72 @@ async fn a_panic_is_a_failure_with_the_name_of_its_function() {
     assert!(shown.contains("out of paper") && shown.contains("print_label"), "{shown}");
 }
 
+#[test]
+fn the_message_of_a_failure_has_each_cause_once() {
+    #[derive(Debug, thiserror::Error)]
+    enum Wrapper {
+        #[error("db error")]
+        Terse(#[source] std::io::Error),
+        #[error("db error: {0}")]
+        Full(#[source] std::io::Error),
+    }
+    for wrap in [Wrapper::Terse, Wrapper::Full] {
+        let shown = Failure::from(wrap(std::io::Error::other("no such column"))).to_string();
+        assert!(shown.ends_with("Wrapper: db error: no such column"), "{shown}");
+    }
+}
+
+#[tokio::test]
+async fn an_input_type_that_is_changed_during_a_run_pauses_it_until_the_fix() {
+    #[derive(Serialize, Deserialize)]
+    struct OrderWithCurrency {
+        currency: String,
+    }
+    fn declare<I: Data>(name: &str) -> Saga<I> {
+        let mut saga = Saga::new(name, 1).on_exhausted(OnExhausted::Pause);
+        saga.external("reserve", async |_| Ok(()));
+        saga.wait::<u8>("paid", "paid", Duration::from_hours(1));
+        saga.external("ship", async |_| Ok(())).retry(ONCE);
+        saga
+    }
+    let Some(hf) = node() else { return };
+    let (name, gid) = (name(), name());
+    let (saga, changed) = (declare::<Order>(&name), declare::<OrderWithCurrency>(&name));
+    let worker = hf.worker().saga(&saga).start().await.unwrap();
+    let _running = saga.start(&hf, gid.as_str(), &order()).await.unwrap();
+    while matches!(hf.outcome(&gid).await, Ok(Outcome::Unknown(run)) if run.waiting().is_empty()) {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    worker.stop().await.unwrap();
+
+    let worker = hf.worker().saga(&changed).start().await.unwrap();
+    hf.signal(&gid, "paid", &1).await.unwrap();
+    let outcome = saga.run(&hf, gid.as_str(), &order()).await.unwrap();
+    let Outcome::Unknown(paused) = outcome else { panic!("{outcome:?}") };
+    assert!(paused.why.contains("missing field `currency`"), "{}", paused.why);
+    assert!(saga.run(&hf, None, &order()).await.unwrap().is_aborted(), "the first step refuses");
+    worker.stop().await.unwrap();
+
+    let worker = hf.worker().saga(&saga).start().await.unwrap();
+    hf.retry(&gid, "the old type is back").await.unwrap();
+    assert!(saga.run(&hf, gid.as_str(), &order()).await.unwrap().is_committed());
+    worker.stop().await.unwrap();
+}
+
+#[test]
+fn a_worker_ends_with_the_runtime_that_has_started_it() {
+    let new_runtime = || runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let Some(hf) = node() else { return };
+    let mut saga = Saga::<Order>::new(&name(), 1);
+    saga.external("ship", async |_| Ok(()));
+    let worker = new_runtime().block_on(hf.worker().saga(&saga).start()).unwrap();
+    new_runtime().block_on(async {
+        timeout(Duration::from_secs(60), worker.ended()).await.unwrap();
+        assert!(!worker.is_healthy());
+        assert!(matches!(worker.stop().await, Err(WorkerError::RuntimeEnded)));
+    });
+}
+
 #[tokio::test]
 async fn a_function_is_dropped_at_its_timeout_and_before_its_undo() {
     let Some(hf) = node() else { return };
@@ -177,6 +243,28 @@ async fn steps_in_sqlite_are_undone_with_their_outputs_by_both_drivers() {
     let by_sqlx: String = sqlx::query_scalar(LIST).fetch_one(&pool).await.unwrap();
     let by_rusqlite: String = shared.lock().unwrap().query_row(LIST, [], |row| row.get(0)).unwrap();
     assert_eq!((by_sqlx.as_str(), by_rusqlite.as_str()), ("5,-5", "7,-7"));
+}
+
+#[tokio::test]
+async fn a_step_that_has_committed_by_itself_and_failed_is_not_repeated() {
+    let Some(hf) = node() else { return };
+    let shared = Arc::new(Mutex::new(rusqlite::Connection::open_in_memory().unwrap()));
+    shared.lock().unwrap().execute_batch("CREATE TABLE entry (amount INTEGER)").unwrap();
+    let mut saga = Saga::<Order>::new(&name(), 1).on_exhausted(OnExhausted::Pause);
+    saga.blocking_transaction("debit", &shared, |_, db| {
+        db.execute_batch("INSERT INTO entry VALUES (5); COMMIT")?;
+        Err::<(), _>("the mail server is down".into())
+    })
+    .retry(Retry { attempts: Some(2), first_ms: Some(10), ..ONCE });
+    let worker = hf.worker().saga(&saga).start().await.unwrap();
+    let outcome = saga.run(&hf, None, &order()).await.unwrap();
+    worker.stop().await.unwrap();
+
+    let count = "SELECT count(*) FROM entry";
+    assert_eq!(shared.lock().unwrap().query_row(count, [], |row| row.get(0)), Ok(1));
+    let Outcome::Unknown(paused) = outcome else { panic!("{outcome:?}") };
+    assert!(paused.why.contains("committed a part of its work by itself"), "{}", paused.why);
+    assert!(hf.abort(&paused.gid, "the test is over").await.unwrap().is_aborted());
 }
 
 #[tokio::test]
