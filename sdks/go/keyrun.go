@@ -208,6 +208,13 @@ func (r *KeyRun) serve(next http.Handler, w http.ResponseWriter, request *http.R
 	recorder := newKeyRecorder(w, r.rule.ResponseBytesMax)
 	next.ServeHTTP(recorder, request.WithContext(ctx))
 	hasReturned = true
+	if recorder.status == 0 && ctx.Err() != nil {
+		// A handler gives up at its deadline by just returning, and outer middleware responds.
+		if end := r.chosenEnd(); end != KeyDone && end != KeyFailed {
+			_ = r.complete(detached, cmp.Or(end, KeyUnknown), nil)
+			return
+		}
+	}
 	recorder.WriteHeader(http.StatusOK)
 	r.respond(detached, recorder, r.endOf(request, recorder))
 }

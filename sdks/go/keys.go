@@ -108,7 +108,14 @@ func (h *keyHandler) serveOnce(w http.ResponseWriter, r *http.Request, rule *key
 	if !isRead {
 		return
 	}
-	fingerprint, isWholeBody := keys.Fingerprint(r, body, rule.Headers, rule.Fields)
+	compared, isKnown := comparedBody(r, body)
+	if !isKnown {
+		const detail = "Middleware outside Client.Idempotency has read the request's body: " +
+			"put that middleware inside. The request did not run."
+		rule.refuse(w, "keys_refused", detail)
+		return
+	}
+	fingerprint, isWholeBody := keys.Fingerprint(r, compared, rule.Headers, rule.Fields)
 	begin := wire.BeginKey{
 		Request: rand.Text(), Caller: caller, Fingerprint: fingerprint, IfUnknown: rule.IfUnknown,
 		Lease: milliseconds(rule.Lease), Retain: milliseconds(rule.Retain),
@@ -158,7 +165,8 @@ func (r *keyRule) readBody(w http.ResponseWriter, request *http.Request) (body [
 	case isLong:
 		const format = "The body of a request with a key has at most %d bytes."
 		r.refuse(w, "body_too_long", fmt.Sprintf(format, limit))
-	case err != nil || int64(len(body)) < request.ContentLength:
+	// net/http reports a body that breaks off. ContentLength may be from before a decompression.
+	case err != nil:
 		r.refuse(w, "body_broken", "")
 	default:
 		return body, true
@@ -166,7 +174,24 @@ func (r *keyRule) readBody(w http.ResponseWriter, request *http.Request) (body [
 	return nil, false
 }
 
+// comparedBody returns what a retry must repeat. Outer middleware may have consumed the body, as a
+// check of a CSRF token does with a form.
+func comparedBody(r *http.Request, body []byte) (compared []byte, isKnown bool) {
+	switch {
+	case len(body) > 0:
+		return body, true
+	case r.MultipartForm != nil:
+		return nil, false
+	case len(r.PostForm) > 0:
+		return []byte(r.PostForm.Encode()), true
+	}
+	return nil, r.ContentLength <= 0
+}
+
 func withBody(r *http.Request, body []byte) *http.Request {
+	if r.Body == http.NoBody {
+		return r
+	}
 	copied := *r
 	copied.Body = io.NopCloser(bytes.NewReader(body))
 	return &copied

@@ -1,6 +1,8 @@
 package tests
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -67,6 +69,70 @@ func TestAPanicContinuesAndLeavesTheKeyUnknown(t *testing.T) {
 	check(t, postKeyed(t.Context(), handler, "").Code == 0)
 	again := postKeyed(t.Context(), handler, "")
 	check(t, again.Code == 500 && strings.Contains(again.Body.String(), "key_unknown"), again)
+}
+
+func TestAHandlerThatGivesUpAtItsDeadlineHasNotSucceeded(t *testing.T) {
+	handler := behindKeys(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	timeout := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		handler.ServeHTTP(w, r)
+		w.WriteHeader(http.StatusGatewayTimeout)
+	})
+	check(t, postKeyed(ctx, timeout, "").Code == http.StatusGatewayTimeout)
+	again := postKeyed(t.Context(), handler, "")
+	check(t, again.Code == 500 && strings.Contains(again.Body.String(), "key_unknown"), again)
+}
+
+func TestOuterMiddlewareMayDecompressTheBody(t *testing.T) {
+	handler := behindKeys(func(w http.ResponseWriter, r *http.Request) { must(io.Copy(w, r.Body)) })
+	decompress := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Body = must(gzip.NewReader(r.Body))
+		handler.ServeHTTP(w, r)
+	})
+	var compressed bytes.Buffer
+	writer := gzip.NewWriter(&compressed)
+	fmt.Fprint(writer, "{}")
+	must(0, writer.Close())
+	response := postKeyed(t.Context(), decompress, compressed.String())
+	check(t, response.Code == 200 && response.Body.String() == "{}", response)
+}
+
+func TestAFormThatOuterMiddlewareHasParsedIsCompared(t *testing.T) {
+	handler := behindKeys(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, r.FormValue("amount"))
+	})
+	checkToken := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		r.PostFormValue("token")
+		handler.ServeHTTP(w, r)
+	})
+	for range 2 {
+		response := postKeyed(t.Context(), checkToken, "amount=30")
+		check(t, response.Code == 200 && response.Body.String() == "30", response)
+	}
+	check(t, postKeyed(t.Context(), checkToken, "amount=31").Code == 422)
+}
+
+func TestAConsumedBodyIsNotBlamedOnTheClient(t *testing.T) {
+	handler := behindKeys(func(http.ResponseWriter, *http.Request) { t.Error("it has run") })
+	consume := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		must(io.ReadAll(r.Body))
+		handler.ServeHTTP(w, r)
+	})
+	response := postKeyed(t.Context(), consume, "{}")
+	check(t, response.Code == 500 && strings.Contains(response.Body.String(), "inside"), response)
+}
+
+func TestARequestWithoutABodyKeepsNoBody(t *testing.T) {
+	handler := behindKeys(func(_ http.ResponseWriter, r *http.Request) {
+		check(t, r.Body == http.NoBody)
+	})
+	request := httptest.NewRequest("POST", "/pay", http.NoBody)
+	request.Header.Set("Idempotency-Key", "key")
+	response := httptest.NewRecorder()
+	handler.ServeHTTP(response, request)
+	check(t, response.Code == 200, response)
 }
 
 func TestARetryResumesAfterItsRecordedSteps(t *testing.T) {
