@@ -70,6 +70,20 @@ func (d *Database[T]) installIfMissing(ctx context.Context) error {
 	return nil
 }
 
+// responds reports whether the database runs a statement now.
+func (d *Database[T]) responds(ctx context.Context) bool {
+	taken, _, err := d.take(ctx)
+	if err != nil {
+		return false
+	}
+	if _, err := taken.Exec(ctx, "SELECT 1"); err != nil {
+		taken.Destroy()
+		return false
+	}
+	taken.Release()
+	return true
+}
+
 func (d *Database[T]) take(ctx context.Context) (conn.Conn[T], conn.Dialect, error) {
 	taken, err := d.pool(ctx)
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"strconv"
 	"time"
 
@@ -132,16 +131,6 @@ func (c *Client) Append(ctx context.Context, request Append) (Appended, error) {
 		err := decodeResponse(response, "POST", &appended)
 		return appended, err
 	}
-}
-
-// Append appends events if and only if the transaction commits. It adds a branch at the resource
-// "events", with the name append-1, append-2 and so on. Separate branches append in any order.
-func (tx *Tx) Append(ctx context.Context, request Append) error {
-	return tx.Add(ctx, Branch{
-		Name: fmt.Sprintf("append-%d", tx.appends.Add(1)), Resource: "events",
-		Events: request.Events, Expect: request.Expect, Checks: request.Checks,
-		Fence: request.Fence,
-	})
 }
 
 // Event is an event in the store.

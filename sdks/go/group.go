@@ -132,9 +132,17 @@ func (g *Group) take(
 	// Events that were given to an abandoned request would wait for their whole lease.
 	requestCtx, cancel := withGrace(ctx, wait+lastResponseWithin)
 	defer cancel()
+	hasWarned := false
 	err := untilAnswered(ctx, func() error {
 		sent = time.Now()
-		return decodeResponse(g.client.post(requestCtx, g.path+":take", body, wait), "POST", &taken)
+		response := g.client.post(requestCtx, g.path+":take", body, wait)
+		err := decodeResponse(response, "POST", &taken)
+		if isOutage(err) && ctx.Err() == nil && !hasWarned {
+			hasWarned = true
+			const message = "handfast: the consumer waits for the node"
+			config.Logger.Warn(message, "group", g.name, "why", response.Why)
+		}
+		return err
 	})
 	return taken, sent, err
 }

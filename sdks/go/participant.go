@@ -7,10 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 
+	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
 
@@ -57,7 +60,8 @@ func (p *Participant[T]) CreateGroup(ctx context.Context, settings GroupSettings
 }
 
 // Run is [Group.Run] for the participant's group, with [Participant.Handle] for each event.
-// It first creates the tables of [Database.Install] if they are missing.
+// It first creates the tables of [Database.Install] if they are missing. If the database goes down
+// later, Run waits for it, and the events do not use up their attempts.
 func (p *Participant[T]) Run(
 	ctx context.Context, config ConsumerConfig, handler EventHandler[T],
 ) error {
@@ -68,8 +72,31 @@ func (p *Participant[T]) Run(
 		return err
 	}
 	return p.group.Run(ctx, config, func(ctx context.Context, event Event) error {
-		return p.Handle(ctx, event, handler)
+		return p.handleThroughOutage(ctx, event, handler, cmp.Or(config.Logger, slog.Default()))
 	})
+}
+
+// handleThroughOutage waits for a database that is down. Otherwise every event would use up its
+// attempts, and an operator would have to resume each key.
+func (p *Participant[T]) handleThroughOutage(
+	ctx context.Context, event Event, handler EventHandler[T], logger *slog.Logger,
+) error {
+	backoff := transport.Backoff{Next: 50 * time.Millisecond}
+	for hasWarned := false; ; hasWarned = true {
+		err := p.Handle(ctx, event, handler)
+		if err == nil || ctx.Err() != nil || p.database.responds(ctx) {
+			return err
+		}
+		if !hasWarned {
+			const message = "handfast: the participant waits for its database"
+			logger.Warn(message, "group", p.group.name, "position", event.Position, "error", err)
+		}
+		for isBack := false; !isBack; isBack = p.database.responds(ctx) {
+			if !backoff.Wait(ctx) {
+				return err
+			}
+		}
+	}
 }
 
 func (p *Participant[T]) checkName() error {

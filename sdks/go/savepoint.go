@@ -20,12 +20,10 @@ type heldBranch struct {
 	isDropped atomic.Bool
 }
 
-// hold keeps the branch back if a savepoint is open. Otherwise it sends those that were kept back.
-func (tx *Tx) hold(ctx context.Context, branch Branch, body object) (isHeld bool, _ error) {
-	tx.heldMu.Lock()
-	defer tx.heldMu.Unlock()
+// newHeldBranch also returns the hook for the rollback of a savepoint around the branch.
+func (tx *Tx) newHeldBranch(branch Branch, body object) (_ *heldBranch, drop func()) {
 	held, adder := &heldBranch{branch: branch, body: body}, goroutineID()
-	drop := func() {
+	return held, func() {
 		held.isDropped.Store(true)
 		// Another goroutine may work for the savepoint's code, or only at the same time.
 		if adder == "" || adder != goroutineID() {
@@ -34,6 +32,13 @@ func (tx *Tx) hold(ctx context.Context, branch Branch, body object) (isHeld bool
 				branch.Name))
 		}
 	}
+}
+
+// hold keeps the branch back if a savepoint is open. Otherwise it sends those that were kept back.
+func (tx *Tx) hold(ctx context.Context, branch Branch, body object) (isHeld bool, _ error) {
+	tx.heldMu.Lock()
+	defer tx.heldMu.Unlock()
+	held, drop := tx.newHeldBranch(branch, body)
 	// A message for an abort cannot wait, because the node takes no branch after the abort.
 	if !branch.runsAtOnce() && branch.When != "aborted" && tx.onRollback(drop) {
 		tx.held = append(tx.held, held)

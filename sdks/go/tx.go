@@ -42,12 +42,12 @@ type Tx struct {
 	onLateWork func()
 	// The number in the name of its last start.
 	starts atomic.Int64
-	// The number in the name of its last append.
-	appends atomic.Int64
 
 	// It keeps the order of held branches, on which `after` and `order_key` depend.
 	heldMu sync.Mutex
 	held   []*heldBranch
+	// They wait for the end of the block, and are also guarded by heldMu.
+	appends []*heldBranch
 
 	mu       sync.Mutex
 	isOver   bool
@@ -171,6 +171,9 @@ func (tx *Tx) work(ctx context.Context, block func(context.Context, *Tx) error) 
 	}
 	if err == nil {
 		err = tx.sendHeld(ctx)
+	}
+	if err == nil {
+		err = tx.sendAppends(ctx)
 	}
 	return cmp.Or(err, transport.Cause(ctx))
 }

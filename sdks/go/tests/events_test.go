@@ -7,10 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"handfast"
 )
@@ -54,6 +59,30 @@ func TestAStaleVersionAppendsNothing(t *testing.T) {
 		var text string
 		check(t, event.Decode(&text) == nil && text == "{{input.text}}", event)
 	}
+}
+
+func TestTheAppendsOfABlockKeepTheirOrder(t *testing.T) {
+	stream := rand.Text()
+	block := func(ctx context.Context, db *sql.Tx, tx *handfast.Tx) error {
+		first := appendTo(stream, 1)
+		first.Expect = handfast.ExpectNone
+		must(0, tx.Append(ctx, first))
+		must(db.Exec("SAVEPOINT undone"))
+		must(0, tx.Append(ctx, appendTo(stream, 0)))
+		must(db.Exec("ROLLBACK TO SAVEPOINT undone"))
+		for number := 2; number <= 6; number++ {
+			must(0, tx.Append(ctx, appendTo(stream, number)))
+		}
+		return nil
+	}
+	_, err := postgres.inSession(t.Context(), stream, block)
+	check(t, err == nil, err)
+	postgres.expect(t, stream, "committed")
+	var order string
+	for _, event := range streamOf(t.Context(), stream) {
+		order += string(event.Data)
+	}
+	check(t, order == "123456", order)
 }
 
 func TestEachRunOfASagaAppendsAnEventOfItsOwn(t *testing.T) {
@@ -115,6 +144,56 @@ func TestAParticipantWorksOnceAndContinuesTheChain(t *testing.T) {
 		check(t, len(paid) == 1 && strings.Count(string(paid[0].Metadata), cause.ID) == 2, paid)
 		check(t, slices.Equal(s.balances(name), []int{3}), s.balances(name))
 	})
+}
+
+func TestAParticipantWaitsForItsDatabase(t *testing.T) {
+	name := rand.Text()
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	var refusalsLeft atomic.Int32
+	refuse := stdlib.OptionBeforeConnect(func(context.Context, *pgx.ConnConfig) error {
+		if refusalsLeft.Add(-1) >= 0 {
+			return errOwn
+		}
+		return nil
+	})
+	pool := stdlib.OpenDB(*must(pgx.ParseConfig(postgres.source)), refuse)
+	defer pool.Close()
+	pool.SetMaxIdleConns(0)
+	participant := handfast.SQL(pool).Participant(hf, name)
+	// One failure would park the key.
+	settings := handfast.GroupSettings{Prefix: name, Retry: handfast.GroupRetry{Attempts: 1}}
+	must(0, participant.CreateGroup(ctx, settings))
+	must(hf.Append(ctx, appendTo(name, 1, 2)))
+	var seen []int64
+	handler := func(_ context.Context, _ *sql.Tx, event handfast.Event) ([]handfast.Emit, error) {
+		if seen = append(seen, event.Version); event.Version == 1 {
+			refusalsLeft.Store(4)
+		} else {
+			stop()
+		}
+		return nil, nil
+	}
+	quiet := handfast.ConsumerConfig{Logger: slog.New(slog.DiscardHandler)}
+	must(0, participant.Run(ctx, quiet, handler))
+	check(t, slices.Equal(seen, []int64{1, 2}), seen)
+}
+
+func TestAConsumerSaysOnceThatItWaitsForTheNode(t *testing.T) {
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	requests := 0
+	busy := roundTripper(func(*http.Request) (*http.Response, error) {
+		if requests++; requests == 3 {
+			stop()
+		}
+		return busyForLong(), nil
+	})
+	client := must(handfast.New(handfast.Config{URL: node.URL, Transport: busy}))
+	var logged strings.Builder
+	config := handfast.ConsumerConfig{Logger: slog.New(slog.NewTextHandler(&logged, nil))}
+	must(0, client.Group("billing").Run(ctx, config, nil))
+	check(t, strings.Count(logged.String(), "waits for the node") == 1, logged.String())
 }
 
 func TestAGroupDeliversEachEventUntilItIsHandled(t *testing.T) {
