@@ -4,6 +4,7 @@ The tests share one stage, and each has seats of its own.
 """
 
 import contextlib
+import json
 import os
 import signal
 import subprocess
@@ -289,6 +290,18 @@ def test_a_bug_pauses_runs_until_its_fix(stage):
     assert [stage.outcome(resumed), stage.outcome(rival)] == ["confirmed", "seat taken"]
     assert [len(stage.charges("patient")), len(stage.charges("rival"))] == [1, 0]
     check_books(stage)
+
+    stage.command("tx", "restart", f"booking-{cancelled.id}", "--yes")
+    until(lambda: stage.rows("SELECT FROM bookings WHERE seat = 'A6' AND status = 'confirmed'"))
+    assert stage.outcome(cancelled) == "confirmed"
+    assert [charge["refunded"] for charge in stage.charges("impatient")] == [True, False]
+    check_books(stage)
+
+
+def test_no_failure_of_a_step_leaves_work_behind(stage, tmp_path):
+    definition = tmp_path / "booking.json"
+    definition.write_text(json.dumps(stage.get("node", "/v1/sagas/booking").json()["definition"]))
+    assert "FLAW" not in stage.command("saga", "test", definition, "--every-failure")
 
 
 @pytest.mark.parametrize(

@@ -34,7 +34,8 @@ func declareSaga(
 		OnExhausted: "pause",
 	})
 
-	quoted := handfast.TransactionStep(saga, database, handfast.Branch{Name: "quote"}, quote, nil)
+	quoting := handfast.Branch{Name: "quote", Compensation: "easy"}
+	quoted := handfast.TransactionStep(saga, database, quoting, quote, nil)
 
 	charge := func(ctx context.Context, call *bookingCall) (string, error) {
 		price, _ := quoted.Get(call)
@@ -92,7 +93,8 @@ func revoke(ctx context.Context, db pgx.Tx, call *bookingCall, _ any) error {
 }
 
 func confirm(ctx context.Context, db pgx.Tx, call *bookingCall) error {
-	_, err := db.Exec(ctx, "UPDATE bookings SET status = 'confirmed' WHERE id = $1", call.Input.ID)
+	_, err := db.Exec(ctx, "UPDATE bookings SET status = 'confirmed', reason = NULL WHERE id = $1",
+		call.Input.ID)
 	return err
 }
 

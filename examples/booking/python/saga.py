@@ -35,7 +35,7 @@ booking = Saga(
 )
 
 
-@booking.transaction
+@booking.transaction(compensation="easy")
 def quote(input: BookingInput, db: Session) -> int:
     if db.scalar(select(Ticket.booking).where(Ticket.seat == input.seat)):
         raise Refused("seat taken")
@@ -81,7 +81,9 @@ booking.deliver(
 
 @booking.after_commit
 def confirm(input: BookingInput, db: Session) -> None:
-    db.get_one(Booking, input.id).status = "confirmed"
+    row = db.get_one(Booking, input.id)
+    row.status = "confirmed"
+    row.reason = None
 
 
 @booking.after_abort

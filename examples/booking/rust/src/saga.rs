@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use handfast_client::{
     Message, Retry,
-    wire::{Branch, OnExhausted},
+    wire::{Branch, Compensation, OnExhausted},
     worker::{Context, Failure, Saga},
 };
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,10 @@ pub fn declare(pool: &PgPool, provider: CardProvider) -> Saga<Booking> {
         .deadline(Duration::from_hours(24))
         .on_exhausted(OnExhausted::Pause);
 
-    let price = saga.transaction("quote", pool, quote).output();
+    let price = saga
+        .transaction("quote", pool, quote)
+        .with(|branch| Branch { compensation: Some(Compensation::Easy), ..branch })
+        .output();
 
     let refunds = provider.clone();
     let charge = saga
@@ -75,8 +78,8 @@ async fn revoke(cx: Context<Booking>, db: &mut PgConnection, (): ()) -> Result<(
 }
 
 async fn confirm(cx: Context<Booking>, db: &mut PgConnection) -> Result<(), Failure> {
-    let update = query("UPDATE bookings SET status = 'confirmed' WHERE id = $1::uuid");
-    update.bind(&cx.input.id).execute(db).await?;
+    let update = "UPDATE bookings SET status = 'confirmed', reason = NULL WHERE id = $1::uuid";
+    query(update).bind(&cx.input.id).execute(db).await?;
     Ok(())
 }
 

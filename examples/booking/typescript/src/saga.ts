@@ -24,6 +24,7 @@ export const booking = saga("booking", {
   onExhausted: "pause",
 })
   .transaction("quote", {
+    compensation: "easy",
     async do({ input, db }) {
       const { rows } = await db.query<{ price: number }>(
         "SELECT price FROM seats WHERE id = $1 AND NOT EXISTS (SELECT FROM tickets WHERE seat = $1)",
@@ -65,7 +66,8 @@ export const booking = saga("booking", {
   })
   .afterCommit("confirm", {
     async do({ input, db }) {
-      await db.query("UPDATE bookings SET status = 'confirmed' WHERE id = $1", [input.id]);
+      const update = "UPDATE bookings SET status = 'confirmed', reason = NULL WHERE id = $1";
+      await db.query(update, [input.id]);
     },
   })
   .afterAbort("reject", {

@@ -32,7 +32,8 @@ class BookingSaga {
             .onExhausted(OnExhausted.PAUSE);
 
     var quote =
-        saga.transaction("quote", Integer.class, db, (sql, call) -> tickets.quote(call.input()));
+        saga.transaction("quote", Integer.class, db, (sql, call) -> tickets.quote(call.input()))
+            .with(step -> step.compensation("easy"));
 
     var charge =
         saga.external(

@@ -34,7 +34,9 @@ class Tickets {
   }
 
   void confirm(Input input) {
-    db.sql("UPDATE bookings SET status = 'confirmed' WHERE id = ?").param(input.id()).update();
+    db.sql("UPDATE bookings SET status = 'confirmed', reason = NULL WHERE id = ?")
+        .param(input.id())
+        .update();
   }
 
   void reject(Input input, String reason) {
