@@ -35,6 +35,7 @@ public final class GroupWorker extends EventConsumer {
   // How long one request waits for events, and so how soon an idle worker stops.
   private static final Duration TAKE_WAIT = Duration.ofSeconds(1);
   private static final Duration FIRST_PAUSE = Duration.ofMillis(50);
+  private static final Duration DATABASE_PAUSE = Duration.ofSeconds(1);
 
   private final EventStore store;
   private final ConsumerGroup group;
@@ -178,6 +179,7 @@ public final class GroupWorker extends EventConsumer {
     private final Renewal renewal;
     private final Queue<List<StoredEvent>> keys;
     private volatile boolean hasLeftEvents;
+    private volatile boolean isDatabaseAway;
 
     Batch(JsonObject taken, long sentNanos) {
       Map<String, List<StoredEvent>> byKey = new LinkedHashMap<>();
@@ -206,18 +208,21 @@ public final class GroupWorker extends EventConsumer {
       } finally {
         renewal.stop();
       }
-      if (hasLeftEvents) {
+      if (hasLeftEvents || isDatabaseAway) {
         // If this fails, others get the events when the lease is over.
         Object body = Map.of("lease", leaseId, "positions", List.of(), "release", true);
         NodeRequest release = NodeRequest.of("POST", path + ":done", body);
         store.transport.send(release.timeout(Transport.ONE_ROUND));
+      }
+      if (isDatabaseAway) {
+        new Backoff(DATABASE_PAUSE, EventStore.FOREVER).pause();
       }
     }
 
     private void handleKeys() {
       for (List<StoredEvent> events = keys.poll(); events != null; events = keys.poll()) {
         for (StoredEvent event : events) {
-          if (isStopping() || !renewal.isHeld()) {
+          if (isStopping() || isDatabaseAway || !renewal.isHeld()) {
             hasLeftEvents = true;
             return;
           } else if (!handleAndReport(event)) {
@@ -231,6 +236,11 @@ public final class GroupWorker extends EventConsumer {
     private boolean handleAndReport(StoredEvent event) {
       try {
         handler.handle(event);
+      } catch (Inbox.DatabaseAwayException e) {
+        // The event is given back. As a failure, an outage would park every key.
+        LOG.log(Level.ERROR, GroupWorker.this + " cannot reach its database", e.getCause());
+        isDatabaseAway = true;
+        return false;
       } catch (Exception | Error e) {
         LOG.log(Level.ERROR, GroupWorker.this + " has failed to handle " + event, e);
         report(

@@ -11,14 +11,17 @@ import dev.handfast.internal.Sha256;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.service.Database;
+import java.sql.SQLException;
+import java.sql.SQLTransientConnectionException;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HexFormat;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import java.util.Set;
 import java.util.TreeMap;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * Handles each event once, behind the barrier. The emitted events are the barrier's stored answer,
@@ -29,12 +32,21 @@ final class Inbox implements GroupWorker.Handler {
   private static final int EVENTS_MAX = 64;
   private static final int BYTES_MAX = 60_000;
   private static final int NAME_BYTES_MAX = 256;
-  private static final Set<String> EMITTED_FIELDS = Set.of("stream", "type", "data");
+  private static final List<String> EMITTED_FIELDS = List.of("stream", "type", "data");
 
   private final EventStore store;
   private final String name;
   private final Barrier barrier;
   private final GroupWorker.Reaction reaction;
+
+  /** The handler has not run for lack of a connection, which is no fault of the event. */
+  static final class DatabaseAwayException extends Exception {
+    private static final long serialVersionUID = 1;
+
+    DatabaseAwayException(SQLException cause) {
+      super(cause);
+    }
+  }
 
   Inbox(Handfast client, String name, Database database, GroupWorker.Reaction reaction) {
     if (!name.matches("[\\w.:-]{1,64}")) {
@@ -59,15 +71,33 @@ final class Inbox implements GroupWorker.Handler {
     String gid = "event-" + HexFormat.of().formatHex(digest, 0, 16);
     Map<String, Object> cause =
         Map.of("causationid", id, "correlationid", event.metadataText("correlationid").orElse(id));
-    byte[] stored =
-        barrier.runOnce(
-            gid,
-            name,
-            (connection, unused) -> {
-              List<NewEvent> emitted = reaction.run(connection, event);
-              return () -> new Settled(Settled.Verdict.DONE, encode(emitted, cause));
-            });
+    AtomicBoolean hasBegun = new AtomicBoolean();
+    Barrier.Work work =
+        (connection, unused) -> {
+          hasBegun.set(true);
+          List<NewEvent> emitted = reaction.run(connection, event);
+          return () -> new Settled(Settled.Verdict.DONE, encode(emitted, cause));
+        };
+    byte[] stored;
+    try {
+      stored = barrier.runOnce(gid, name, work);
+    } catch (SQLException e) {
+      throw !hasBegun.get() && isOfConnection(e) ? new DatabaseAwayException(e) : e;
+    }
     append(gid, (List<?>) Json.parse(new String(stored, UTF_8)), cause);
+  }
+
+  /** These are a pool's timeout, a lost connection, a restart, and too many connections. */
+  private static boolean isOfConnection(SQLException failure) {
+    return failure instanceof SQLTransientConnectionException
+        || String.valueOf(failure.getSQLState()).matches("08...|57P0[1-3]|53300");
+  }
+
+  /** The order is that of the other SDKs' rows. */
+  private static Map<String, Object> inOrder(Map<String, Object> event) {
+    Map<String, Object> ordered = new LinkedHashMap<>();
+    EMITTED_FIELDS.forEach(field -> ordered.put(field, event.get(field)));
+    return ordered;
   }
 
   /** Refuses events that the node would refuse after the commit. */
@@ -87,7 +117,7 @@ final class Inbox implements GroupWorker.Handler {
       checkName((String) event.get("stream"));
       checkName((String) event.get("type"));
     }
-    byte[] json = Json.write(events).getBytes(UTF_8);
+    byte[] json = Json.write(events.stream().map(Inbox::inOrder).toList()).getBytes(UTF_8);
     int size = json.length + Json.write(cause).getBytes(UTF_8).length;
     if (size > BYTES_MAX && !events.isEmpty()) {
       throw new IllegalArgumentException(

@@ -31,6 +31,8 @@ import dev.handfast.service.Database;
 import dev.handfast.service.Refused;
 import dev.handfast.tests.Pages;
 import dev.handfast.tests.TestDatabase;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Proxy;
 import java.math.BigDecimal;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -42,8 +44,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
@@ -276,6 +280,37 @@ class EventsTest {
       }
       assertEquals(1, balance(database, account), database.toString());
     }
+  }
+
+  @Test
+  void aDatabaseThatIsDownUsesUpNoAttemptAndTheRowIsThatOfOtherSdks() throws Exception {
+    TestDatabase database = Stage.postgres();
+    AtomicInteger failuresLeft = new AtomicInteger(2);
+    InvocationHandler flaky =
+        (self, method, arguments) -> {
+          if (method.getName().equals("getConnection") && failuresLeft.getAndDecrement() > 0) {
+            throw new SQLException("Connection refused", "08001");
+          }
+          return method.invoke(database.pool(), arguments);
+        };
+    Class<?>[] types = {DataSource.class};
+    var source = (DataSource) Proxy.newProxyInstance(getClass().getClassLoader(), types, flaky);
+    events.append(NewEvent.of(name, "A"));
+    ConsumerGroup group = ConsumerGroup.of(name, EventFilter.all().prefix(name)).attempts(1);
+    CountDownLatch handled = new CountDownLatch(1);
+    GroupWorker.Reaction reaction =
+        (db, event) -> {
+          handled.countDown();
+          return List.of(NewEvent.of("pay-1", "Paid").data(7));
+        };
+    try (GroupWorker worker = GroupWorker.participant(hf, group, Database.of(source), reaction)) {
+      worker.start();
+      assertTrue(handled.await(60, TimeUnit.SECONDS), "the event is parked");
+    }
+    String row = "[{\"stream\":\"pay-1\",\"type\":\"Paid\",\"data\":7}]";
+    String count =
+        "SELECT count(*) FROM handfast_barrier WHERE branch = '%s' AND begun_answer = '%s'";
+    assertEquals(1, database.number(count.formatted(name, row)));
   }
 
   @Test
