@@ -48,12 +48,18 @@ final class BufferedRequest extends HttpServletRequestWrapper {
   private final ServletInputStream input;
   private BufferedReader reader;
   private Map<String, String[]> formFields;
+  private boolean arePartsRefused;
+
+  /** The container has refused the size or the number of an upload's parts. */
+  static final class UploadTooLargeException extends IOException {
+    private static final long serialVersionUID = 1;
+  }
 
   BufferedRequest(HttpServletRequest request, String mediaType, int bytesMax) throws IOException {
     super(request);
     int bytesToRead = (int) Math.min(bytesMax + 1L, Integer.MAX_VALUE);
     Collection<Part> parts = mediaType.equals("multipart/form-data") ? partsOrNull() : null;
-    body = parts == null ? request.getInputStream().readNBytes(bytesToRead) : new byte[0];
+    body = parts == null ? readBody(request, bytesToRead) : new byte[0];
     isForm = mediaType.equals(FORM) && request.getMethod().equals("POST");
     input = new BodyStream(new ByteArrayInputStream(body));
     if (parts != null) {
@@ -65,7 +71,7 @@ final class BufferedRequest extends HttpServletRequestWrapper {
       content = fields.isEmpty() ? body : Json.write(fields).getBytes(UTF_8);
     } else if (body.length == 0 && request.getContentLengthLong() > 0) {
       if (mediaType.equals("multipart/form-data")) {
-        throw new IOException("the container cannot read the form");
+        throw unreadable(new IOException("the container cannot read the form"));
       }
       throw new IllegalStateException(
           "an earlier filter has consumed the request's body: put the IdempotencyFilter before it");
@@ -80,8 +86,22 @@ final class BufferedRequest extends HttpServletRequestWrapper {
       return getParts();
     } catch (IllegalStateException | ServletException e) {
       // The servlet takes no parts, or gets this error too when it asks for them.
+      arePartsRefused = e instanceof IllegalStateException;
       return null;
     }
+  }
+
+  private byte[] readBody(HttpServletRequest request, int bytesToRead) throws IOException {
+    try {
+      return request.getInputStream().readNBytes(bytesToRead);
+    } catch (IOException e) {
+      throw unreadable(e);
+    }
+  }
+
+  /** A container consumes or closes the body of an upload that exceeds its limits. */
+  private IOException unreadable(IOException failure) {
+    return arePartsRefused ? new UploadTooLargeException() : failure;
   }
 
   private static byte[] contentOf(Collection<Part> parts, int bytesToRead) throws IOException {

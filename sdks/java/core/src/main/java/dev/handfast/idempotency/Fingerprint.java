@@ -33,12 +33,21 @@ record Fingerprint(Map<String, String> parts, boolean isOfWholeBody) {
   private static final Object MISSING = new Object();
   private static final Pattern BOUNDARY = Pattern.compile("(?i);\\s*boundary=([^;]*)");
 
-  static Map<String, String> ofRoute(String method, String path) {
-    return Map.of("method", digest(raw(method)), "path", digest(raw(path)));
+  /** The parts that a poll has too. */
+  static Map<String, String> ofRoute(KeyRule rule, RequestHead head, String method, String path) {
+    Map<String, String> parts = new HashMap<>();
+    parts.put("method", digest(raw(method)));
+    parts.put("path", digest(raw(path)));
+    // Such users all count as one caller, but must not get each other's responses. The name is not
+    // made the caller, because a name that differs in a retry would then run the request again.
+    if (head.user() != null && !rule.caller.isEmpty() && callerOf(rule, head) == null) {
+      parts.put("user", digest(head.user().getBytes(UTF_8)));
+    }
+    return parts;
   }
 
   static Fingerprint of(KeyRule rule, RequestHead head, byte[] body) {
-    Map<String, String> parts = new HashMap<>(ofRoute(head.method(), head.path()));
+    Map<String, String> parts = ofRoute(rule, head, head.method(), head.path());
     parts.put("query", digest(raw(head.query())));
     List<String> headers = new ArrayList<>(rule.headers);
     // A joined call's work may be rolled back, so its response is no answer to any other call.

@@ -10,6 +10,7 @@ import jakarta.servlet.ServletResponse;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
+import java.security.Principal;
 import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
@@ -91,6 +92,8 @@ public final class IdempotencyFilter implements Filter {
     BufferedRequest buffered;
     try {
       buffered = new BufferedRequest(request, head.mediaType(), rule.requestBytesMax);
+    } catch (BufferedRequest.UploadTooLargeException e) {
+      return Refusal.BODY_TOO_LONG.reply(rule, "The upload exceeds a limit of the server.");
     } catch (IOException e) {
       return Refusal.BODY_BROKEN.reply(rule, "The body broke off. The request did not run.");
     }
@@ -123,11 +126,13 @@ public final class IdempotencyFilter implements Filter {
   private static RequestHead headOf(HttpServletRequest request) {
     String root = request.getContextPath();
     String uri = request.getRequestURI();
+    Principal user = request.getUserPrincipal();
     return new RequestHead(
         request.getMethod(),
         root,
         uri.startsWith(root) ? uri.substring(root.length()) : uri,
         Objects.requireNonNullElse(request.getQueryString(), ""),
-        name -> Collections.list(request.getHeaders(name)));
+        name -> Collections.list(request.getHeaders(name)),
+        user == null ? null : user.getName());
   }
 }

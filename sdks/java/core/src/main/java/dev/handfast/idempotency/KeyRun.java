@@ -209,6 +209,15 @@ public final class KeyRun {
     finish(end == End.RETRY ? End.RETRY : End.UNKNOWN, null);
   }
 
+  /** Ends a run that has thrown. */
+  void breakOff(Throwable failure) {
+    boolean keepsRefusals = rule.keep.contains(401) || rule.keep.contains(403);
+    if (end == null && !keepsRefusals && SpringSecurity.isRefusal(failure)) {
+      end = End.RETRY;
+    }
+    breakOff();
+  }
+
   private End endOf(Reply reply) {
     int status = reply.status();
     boolean mayBeRetried = RETRY_STATUSES.contains(status) || (status == 307 && isRespelt(reply));

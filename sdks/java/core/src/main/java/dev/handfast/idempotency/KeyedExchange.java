@@ -39,7 +39,7 @@ final class KeyedExchange implements AsyncListener {
     } catch (IOException | ServletException | RuntimeException | Error e) {
       // The exception passes, since outer filters and the error page may have a response for it.
       if (hasEnded.compareAndSet(false, true)) {
-        run.breakOff();
+        run.breakOff(e);
       }
       throw e;
     }

@@ -139,7 +139,7 @@ final class Keys {
     if (!rule.acceptsIfRunning || key == null) {
       return refuse(rule, "no_such_key");
     }
-    Map<String, String> route = Fingerprint.ofRoute(polled.group(2), polled.group(3));
+    Map<String, String> route = Fingerprint.ofRoute(rule, head, polled.group(2), polled.group(3));
     Response response =
         ask(key, plus(bodyOf(route, Fingerprint.callerOf(rule, head)), "look", true));
     JsonObject done = bodyIn(response);

@@ -10,9 +10,20 @@ import java.util.function.Function;
  * @param root the application's context path
  * @param path the path after the root, still percent-encoded
  * @param headers returns the values for a name in any case
+ * @param user the name of the authenticated user, or null
  */
 record RequestHead(
-    String method, String root, String path, String query, Function<String, List<String>> headers) {
+    String method,
+    String root,
+    String path,
+    String query,
+    Function<String, List<String>> headers,
+    String user) {
+  RequestHead(
+      String method, String root, String path, String query, Function<String, List<String>> all) {
+    this(method, root, path, query, all, null);
+  }
+
   List<String> values(String name) {
     return headers.apply(name);
   }

@@ -105,6 +105,21 @@ class IdempotencyTest extends ShopTestBase {
   }
 
   @Test
+  void aDenialOfSpringSecurityLeavesTheKeyFree() {
+    var request = request("/keyed/denied", JSON, "{}");
+    send(request.setHeader("allowed", "false"));
+    assertEquals("run 1", send(request.setHeader("allowed", "true")).body());
+  }
+
+  @Test
+  void aUserWhomNoHeaderOfTheRuleIdentifiesGetsNoResponseOfAnother() {
+    var request = request("/keyed/status/200", JSON, "{}").header("X-Api-Key", "first");
+    assertReplayed("run 1", send(request), send(request));
+    assertRefused(422, "key_reused", send(request.setHeader("X-Api-Key", "second")));
+    assertRefused(422, "key_reused", send("/keyed/status/200"));
+  }
+
+  @Test
   void aReplayGetsANewErrorPage() {
     send("/keyed/error/402");
     var again = send("/keyed/error/402");
@@ -172,6 +187,12 @@ class IdempotencyTest extends ShopTestBase {
   void anUploadIsComparedWithoutItsBoundary() {
     assertReplayed("run 1 hello", upload("first", "hello"), upload("second", "hello"));
     assertRefused(422, "key_reused", upload("first", "other"));
+  }
+
+  @Test
+  void anUploadOverTheContainersLimitIsNotToBeRetried() {
+    assertRefused(413, "body_too_long", upload("first", "x".repeat(101)));
+    assertEquals(0, keyed.runs.get());
   }
 
   @Test

@@ -13,9 +13,11 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.springframework.http.ResponseEntity;
+import org.springframework.security.authorization.AuthorizationDeniedException;
 import org.springframework.web.bind.annotation.PathVariable;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestAttribute;
+import org.springframework.web.bind.annotation.RequestHeader;
 import org.springframework.web.bind.annotation.RequestParam;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.context.request.async.DeferredResult;
@@ -43,6 +45,15 @@ class KeyedRoutes {
   @PostMapping("/keyed/throw")
   void fail() {
     throw new IllegalStateException(run());
+  }
+
+  /** Fails as a method with {@code @PreAuthorize} does. */
+  @PostMapping("/keyed/denied")
+  String denied(@RequestHeader boolean allowed) {
+    if (!allowed) {
+      throw new AuthorizationDeniedException("Access Denied");
+    }
+    return run();
   }
 
   @PostMapping("/keyed/error/{status}")
