@@ -2,8 +2,8 @@
 //!
 //! * The owner names the branches that the services reported to it. Any other branch belongs to a
 //!   call that failed, is still running, or lost its response and may have been made again.
-//! * One call belongs to the first run of its handler that adds a branch. So a request that arrives
-//!   twice cannot be reported twice.
+//! * A request that arrives twice makes the service execute its handler twice. Only the execution
+//!   that first adds a branch for that call may add more, so the call's work cannot commit twice.
 
 use alloc::{format, string::String, vec::Vec};
 
@@ -32,7 +32,8 @@ impl Default for CommitRequest {
 }
 
 impl Known {
-    /// The beginning of the label's word for a resource that only other services have added.
+    /// In the words by which the log finds a run, this precedes the name of a resource that only
+    /// other services have added.
     pub const JOINED: &str = "!joined@";
 
     /// The resources of the branches that the transaction's own caller has chosen.
@@ -49,7 +50,7 @@ impl Voting {
         hash.is_empty() || hash == commit.ticket_hash
     }
 
-    /// Whether another run of the same call has added a branch.
+    /// Whether another execution of the handler has added a branch for the same call.
     pub(crate) fn has_other_run_of(&self, joiner: &Joiner) -> bool {
         let planned = self.plan.iter().flat_map(|plan| &plan.branches);
         let mut joiners = planned.filter_map(|planned| planned.joined_by.as_deref());

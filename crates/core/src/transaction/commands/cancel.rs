@@ -12,8 +12,8 @@ use crate::{
 };
 
 impl Transition<'_> {
-    /// Cancels a delivery of which no call can have arrived. Calls are not recorded, so after the
-    /// record `Reached` only the process that wrote it can know that.
+    /// Cancels a delivery of which no call can have arrived. Calls are not recorded. So once the
+    /// record `Reached` says that the delivery is due, a restarted node must assume a call.
     pub(crate) fn cancel_command(&mut self, request: RequestId, branch: Index, reason: String) {
         let Some(known) = self.known else { return };
         let fate = &known.branches[usize::from(branch)].fate;

@@ -52,7 +52,8 @@ impl Groups {
         group.lag += group.broker_lag.unwrap_or(0);
     }
 
-    /// From now on, nobody else takes this group's events or deletes it.
+    /// Reserves a group for its subscription, or releases it. While the group is reserved, nobody
+    /// else takes its events or deletes it.
     #[doc(hidden)]
     pub fn reserve(&self, name: &str, is_reserved: bool) {
         let mut reserved = self.0.reserved.lock();

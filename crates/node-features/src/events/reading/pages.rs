@@ -22,7 +22,7 @@ use super::{
 };
 use crate::events::{checks::Begin, scope};
 
-/// A page ends after the event with which it has so many bytes.
+/// A page ends with the event that brings it to this size.
 const PAGE_BYTES: usize = 1 << 20;
 /// Most events of a stream that one page searches for a correlation id.
 const SEARCHED_MAX: usize = 10_000;

@@ -1,8 +1,8 @@
 //! Writes stored events as the JSON that readers get: upcast to the wanted schema version, and with
 //! their personal data decrypted. Pages, followers, consumer groups and transactions all use it.
 //!
-//! The data of an event is JSON already, and is copied as it was written. So a page is written
-//! once, without a tree of values and without a copy of each event.
+//! The data of an event is JSON already, and is copied as it was written unless it must be upcast.
+//! So a page is written once, without a tree of values and without a copy of each event.
 
 use std::{ops::ControlFlow, sync::Arc};
 
