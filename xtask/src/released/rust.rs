@@ -28,7 +28,8 @@ pub fn list(root: &Path) -> Result<Listing> {
     }
     let mut modules = Modules::default();
     for name in names {
-        modules.read_crate(&format!("handfast_{name}"), &crates.join(name).join("src"))?;
+        let library = format!("handfast_{}", name.replace('-', "_"));
+        modules.read_crate(&library, &crates.join(name).join("src"))?;
     }
     let mut lister = Lister::new(&modules);
     for name in PUBLIC_CRATES {
