@@ -1,5 +1,6 @@
 package dev.handfast.spring;
 
+import dev.handfast.service.LocalScope;
 import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
@@ -21,8 +22,7 @@ record PoolProxy(ManagedDataSource managed) implements MethodInterceptor {
         || NativeDetector.inNativeImage()) {
       return managed;
     }
-    // It is no LocalScope, but unwraps to one: Spring would return the proxy in place of `pool()`.
-    var factory = new ProxyFactory(InfrastructureProxy.class);
+    var factory = new ProxyFactory(InfrastructureProxy.class, LocalScope.class);
     factory.setTarget(managed.pool());
     factory.setProxyTargetClass(true);
     factory.setOpaque(true);
@@ -35,6 +35,8 @@ record PoolProxy(ManagedDataSource managed) implements MethodInterceptor {
     var method = call.getMethod();
     if (method.getDeclaringClass() == InfrastructureProxy.class) {
       return managed;
+    } else if (method.getDeclaringClass() == LocalScope.class) {
+      return AopUtils.invokeJoinpointUsingReflection(managed, method, call.getArguments());
     }
     return switch (method.getName()) {
       case "getConnection", "unwrap", "isWrapperFor" -> {

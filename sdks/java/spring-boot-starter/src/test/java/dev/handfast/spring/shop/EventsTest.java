@@ -57,20 +57,6 @@ class EventsTest extends ShopTestBase {
   }
 
   @Test
-  void aReadModelCatchesUpInItsOwnTransactionInsideAMethod() throws Exception {
-    events.append(NewEvent.of(id, "Debited"));
-    ReadModel model =
-        ReadModel.of(
-            hf,
-            "m" + id.replace("-", ""),
-            EventFilter.all().stream(id),
-            Database.of(source("dataSource")),
-            (connection, event) -> debitBySql());
-    rolledBack(model::catchUp);
-    assertBooks(70, 10);
-  }
-
-  @Test
   void aReadModelRollsSpringsWorkBackWithItsPosition() throws Exception {
     events.append(NewEvent.of(id, "Debited"));
     ReadModel model =
