@@ -24,7 +24,7 @@ use crate::{
 
 /// The OpenAPI document of this API, as /openapi.json returns it. It is generated from the
 /// handlers' documentation by a test, because that code makes every build longer.
-pub const DOCUMENT: &str = include_str!("../../../../docs/openapi.json");
+pub const DOCUMENT: &str = include_str!("../../openapi.json");
 
 pub(crate) const READY: &str = "ready\n";
 pub(crate) const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
