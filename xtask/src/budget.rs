@@ -12,7 +12,7 @@ use crate::{Result, process::output, repo};
 /// Crates of the program with all features, ours included.
 const CRATES_MAX: u64 = 413;
 /// Crates that `cargo demo` builds.
-const DEMO_CRATES_MAX: u64 = 325;
+const DEMO_CRATES_MAX: u64 = 326;
 /// Code and constants of the program that the tests build, in MB.
 const TESTED_CODE_MAX: u64 = 158;
 /// The file that `cargo install` makes with all features, in MB.

@@ -30,6 +30,7 @@ mod import;
 mod lanes;
 mod lists;
 pub(crate) mod on_demand;
+mod packs;
 mod read_ahead;
 mod rows;
 
@@ -98,6 +99,12 @@ impl StoreLog {
         self.writer.append_to(to, function, args).inspect(|()| self.note_pulse())
     }
 
+    /// Nodes up to 0.4.0 cannot read packs, and only a migrated store keeps those nodes out.
+    fn changes<'a>(&self, batch: &'a Batch, last: Position, now_ms: u64) -> Changes<'a> {
+        let may_pack = self.writer.tenure().database().is_migrated();
+        Changes::new(self.kind, batch, last, now_ms, may_pack)
+    }
+
     fn note_pulse(&self) {
         self.pulse.iter().for_each(Pulse::note);
     }
@@ -125,7 +132,7 @@ impl Log for StoreLog {
         if self.shared.is_some() {
             return self.append_shared(batch, now_ms);
         }
-        let changes = Changes::new(self.kind, batch, before.position, now_ms);
+        let changes = self.changes(batch, before.position, now_ms);
         let position = changes.last_position();
         let reached = Reached { position, stamp: now_ms, ..before };
         let args = changes.args();
@@ -164,11 +171,17 @@ impl Log for StoreLog {
     }
 
     fn tail(&mut self, after: Position, limit: usize) -> Result<Vec<(Arc<str>, Entry)>, LogError> {
-        let (kind, after, most) = (self.kind, capped(after), capped(limit));
-        let args = [arg(&kind), arg(&after), arg(&most)];
-        let rows = self.ask("SELECT * FROM {s}.tail($1, $2, $3)", &args)?;
-        let record = |row| Ok((self.rows.text(row, 0)?.into(), self.rows.entry(row, 1)?));
-        rows.iter().map(record).collect()
+        let (kind, position, most) = (self.kind, capped(after), capped(limit));
+        let args = [arg(&kind), arg(&position), arg(&most)];
+        let mut records = Vec::new();
+        for row in self.ask("SELECT * FROM {s}.tail($1, $2, $3)", &args)? {
+            let stream = Arc::<str>::from(self.rows.text(&row, 0)?);
+            let later = self.rows.entries(&row, 1)?.into_iter().filter(|it| it.position > after);
+            records.extend(later.map(|entry| (Arc::clone(&stream), entry)));
+        }
+        records.sort_unstable_by_key(|(_, entry)| entry.position);
+        records.truncate(limit);
+        Ok(records)
     }
 
     fn open_streams(&mut self) -> Result<Vec<Arc<str>>, LogError> {

@@ -23,6 +23,8 @@ pub(crate) const FORMAT_OF_NEW: u32 = 1;
 pub(crate) const ANNOUNCED_FORMAT: i32 = 3;
 
 const LABELS: &str = include_str!("schema/labels.sql");
+const REMOVALS: &str = include_str!("schema/removals.sql");
+const SHARED_RECORDS: &str = include_str!("schema/shared_records.sql");
 const MIGRATION_TRIGGERS: &str = include_str!("schema/migration_triggers.sql");
 const GRANTS: &str = include_str!("schema/spread_end.sql");
 
@@ -39,6 +41,8 @@ const FILES: &[&str] = &[
     include_str!("schema/events.sql"),
     include_str!("schema/event_writes.sql"),
     LABELS,
+    SHARED_RECORDS,
+    REMOVALS,
     MIGRATION_TRIGGERS,
     VERSION_TRIGGERS,
 ];
@@ -48,14 +52,22 @@ pub(crate) const SPREAD_FILES: &[&str] = &[
     include_str!("schema/spread_begin.sql"),
     include_str!("schema/shares.sql"),
     include_str!("schema/shared_logs.sql"),
+    SHARED_RECORDS,
+    REMOVALS,
     GRANTS,
     MIGRATION_TRIGGERS,
     VERSION_TRIGGERS,
 ];
 
 /// The statements that add to an older store what a new one has, in one transaction.
-pub(crate) const MIGRATION_FILES: &[&str] =
-    &[include_str!("schema/migration_begin.sql"), LABELS, MIGRATION_TRIGGERS, GRANTS];
+pub(crate) const MIGRATION_FILES: &[&str] = &[
+    include_str!("schema/migration_begin.sql"),
+    SHARED_RECORDS,
+    REMOVALS,
+    LABELS,
+    MIGRATION_TRIGGERS,
+    GRANTS,
+];
 
 /// Has a row if the store is migrated.
 pub(crate) const IS_MIGRATED: &str = "SELECT WHERE to_regclass('{s}.stream_label') IS NOT NULL";

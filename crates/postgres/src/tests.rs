@@ -6,5 +6,6 @@ mod answers;
 mod fences;
 mod logs;
 mod on_demand;
+mod packs;
 mod refusals;
 mod replication;

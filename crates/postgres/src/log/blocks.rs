@@ -11,7 +11,6 @@ use handfast_storage::{LogName, Part};
 
 use super::{
     StoreLog,
-    changes::Changes,
     lanes::Places,
     lists,
     rows::{Rows, number},
@@ -121,7 +120,7 @@ impl StoreLog {
                 cure: "Nothing was written. This is a defect; please report it.".into(),
             }));
         }
-        let changes = Changes::new(self.kind, batch, 0, now_ms);
+        let changes = self.changes(batch, 0, now_ms);
         let places = self.shared.as_mut().map(|shared| std::mem::take(&mut shared.places));
         let places = places.unwrap_or_default().of(batch);
         let args = [&changes.args()[..], &places.args()].concat();
@@ -139,15 +138,18 @@ impl StoreLog {
     /// The first and the last position of the batch that an attempt without an answer has written.
     /// Records before a snapshot are not stored, so the snapshot stands for them.
     fn positions_of(&mut self, batch: &Batch) -> Result<(Position, Position), LogError> {
-        let sql = "SELECT r.position, z.last_position FROM {s}.stream a, {s}.stream z, \
-            {s}.record r WHERE a.kind = $1 AND a.name = $2 AND z.kind = $1 AND z.name = $3 \
-            AND r.stream = a.id AND r.version = greatest(a.first_version, a.last_version - $4 + 1)";
+        let sql = "SELECT z.last_position, r.position, r.version, r.at_ms, r.body \
+            FROM {s}.stream a, {s}.stream z, LATERAL ( \
+                SELECT * FROM {s}.record WHERE stream = a.id \
+                    AND version >= greatest(a.first_version, a.last_version - $4 + 1) \
+                ORDER BY version LIMIT 1 \
+            ) AS r WHERE a.kind = $1 AND a.name = $2 AND z.kind = $1 AND z.name = $3";
         let (kind, changes) = (self.kind, batch.changes());
         let [first, last] = [0, changes.len() - 1].map(|at| changes[at].stream.as_bytes());
         let count = capped(changes[0].records.len());
         let row = self.ask(sql, &[arg(&kind), arg(&first), arg(&last), arg(&count)])?.pop();
         let row = row.ok_or_else(|| self.rows.damaged("its last batch has no records".into()))?;
-        Ok((number(&row, 0), number(&row, 1)))
+        Ok((self.rows.entries(&row, 1)?[0].position, number(&row, 0)))
     }
 
     fn saw(&mut self, position: Position) {

@@ -2,6 +2,7 @@
 
 use handfast_log::{Batch, Position};
 
+use super::packs;
 use crate::args::{Arg, arg};
 
 /// The slot of a stream. It is stored, so it never changes.
@@ -25,15 +26,21 @@ pub(super) struct Changes<'a> {
     cuts: Vec<bool>,
     counts: Vec<i64>,
     lasts: Vec<i64>,
-    // For each record.
+    // For each row of records.
     changes: Vec<i32>,
     followers: Vec<i64>,
-    bodies: Vec<&'a [u8]>,
+    bodies: Vec<Vec<u8>>,
 }
 
 impl<'a> Changes<'a> {
     /// The first record gets the position after `last`.
-    pub(super) fn new(kind: i16, batch: &'a Batch, last: Position, at_ms: u64) -> Self {
+    pub(super) fn new(
+        kind: i16,
+        batch: &'a Batch,
+        last: Position,
+        at_ms: u64,
+        may_pack: bool,
+    ) -> Self {
         let mut all = Self { kind, at_ms: at_ms.cast_signed(), ..Self::default() };
         let mut last = last.cast_signed();
         for (place, change) in (1..).zip(batch.changes()) {
@@ -49,18 +56,27 @@ impl<'a> Changes<'a> {
             all.cuts.push(change.snapshot);
             all.counts.push(count);
             all.lasts.push(last);
+            let mut records = &change.records[..];
             if change.snapshot {
                 all.snapshots.push(change.stream.as_bytes());
+                records = &records[records.len() - 1..];
             }
-            for (body, following) in change.records.iter().zip((0..count).rev()) {
-                if following == 0 || !change.snapshot {
-                    all.changes.push(place);
-                    all.followers.push(following);
-                    all.bodies.push(body.as_bytes());
-                }
-            }
+            all.add_rows(place, records, may_pack);
         }
         all
+    }
+
+    fn add_rows(&mut self, place: i32, mut records: &[String], may_pack: bool) {
+        while let Some(first) = records.first() {
+            let (body, count) = match may_pack {
+                true => packs::pack_first(records),
+                false => (first.as_bytes().to_vec(), 1),
+            };
+            records = &records[count..];
+            self.changes.push(place);
+            self.followers.push(records.len() as i64);
+            self.bodies.push(body);
+        }
     }
 
     pub(super) fn last_position(&self) -> Position {

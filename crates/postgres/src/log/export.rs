@@ -114,7 +114,7 @@ impl Exporting {
                 self.items.push_back(LogItem::Stream(self.stream_head(row)?));
             }
             if row.get::<_, Option<i64>>(10).is_some() {
-                self.items.push_back(LogItem::Record(self.rows.entry(row, 10)?));
+                self.items.extend(self.rows.entries(row, 10)?.into_iter().map(LogItem::Record));
             }
         }
         Ok(())

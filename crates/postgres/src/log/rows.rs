@@ -12,6 +12,8 @@ use handfast_log::{
 use handfast_storage::{LogName, Part};
 use tokio_postgres::Row;
 
+use super::packs::{self, Unpacked};
+
 pub(super) const HEAD: &str = "SELECT m.cluster, p.log_id, p.secret, b.position, b.open_ms, \
     p.loss_epoch, p.loss_position, p.is_importing FROM {s}.meta m, {s}.partition p, \
     (SELECT * FROM {s}.batch WHERE partition = $1 ORDER BY number DESC LIMIT 1) b WHERE p.id = $1";
@@ -56,14 +58,24 @@ impl Rows {
         rows.iter().map(|row| self.text(row, 0).map(String::from)).collect()
     }
 
-    /// Reads position, version, time and body, from this column on.
-    pub(super) fn entry(&self, row: &Row, from: usize) -> Result<Entry, LogError> {
-        let [position, version, at_ms] = [0, 1, 2].map(|column| number(row, from + column));
-        let body = str::from_utf8(row.get(from + 3)).map_err(|_| {
-            let what = format!("the record at position {position} is not UTF-8");
-            LogError::DamagedStream { file: self.0.clone(), what }
-        })?;
-        Ok(Entry { position, version, at_ms, body: body.into() })
+    /// The records of a row, at least one. From this column on, the row has the position and the
+    /// version of its last record, its time and its body.
+    pub(super) fn entries(&self, row: &Row, from: usize) -> Result<Vec<Entry>, LogError> {
+        let [last_position, last_version, at_ms] = [0, 1, 2].map(|at| number(row, from + at));
+        let has_numbers =
+            |it: &Unpacked| it.records.len() as u64 <= last_version.min(last_position);
+        let Some(unpacked) = packs::unpack(row.get(from + 3)).filter(has_numbers) else {
+            let what = format!("the record at position {last_position} cannot be decoded");
+            return Err(LogError::DamagedStream { file: self.0.clone(), what });
+        };
+        let Unpacked { records, positions } = unpacked;
+        let last_index = records.len() - 1;
+        let entry = |(index, body): (usize, String)| {
+            let following = (last_index - index) as u64;
+            let position = positions.get(index).copied().unwrap_or(last_position - following);
+            Entry { position, version: last_version - following, at_ms, body }
+        };
+        Ok(records.into_iter().enumerate().map(entry).collect())
     }
 
     /// Reads the answer to [`HEAD`].
@@ -115,8 +127,15 @@ impl Rows {
     ) -> Result<Vec<Entry>, LogError> {
         let Some(head) = rows.first() else { return Ok(Vec::new()) };
         let versions = number(head, 1).max(after.saturating_add(1))..=number(head, 2);
-        let records = rows.iter().filter(|row| row.get::<_, Option<i64>>(3).is_some());
-        let entries = records.map(|row| self.entry(row, 3)).collect::<Result<Vec<_>, _>>()?;
+        let mut entries = Vec::new();
+        for row in rows.iter().filter(|row| row.get::<_, Option<i64>>(3).is_some()) {
+            if entries.len() >= limit {
+                break;
+            }
+            // The previous page may have ended inside this pack.
+            entries.extend(self.entries(row, 3)?.into_iter().filter(|it| it.version > after));
+        }
+        entries.truncate(limit);
         if entries.iter().map(|entry| entry.version).eq(versions.take(limit)) {
             return Ok(entries);
         }

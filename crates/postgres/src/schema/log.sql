@@ -30,7 +30,8 @@ CREATE INDEX stream_kept ON {s}.stream (kind, last_position) WHERE NOT is_open A
 CREATE INDEX stream_closed ON {s}.stream (kind, last_position) WHERE NOT is_open AND NOT is_kept;
 CREATE INDEX stream_mark ON {s}.stream (mark) WHERE mark IS NOT NULL;
 
--- By the stream's id, so that new records go to the end of the index.
+-- By the stream's id, so that new records go to the end of the index. The body is one record, or a
+-- pack of several; the version and the position are those of its last record.
 CREATE TABLE {s}.record (
     stream bigint NOT NULL,
     version bigint NOT NULL,
@@ -56,8 +57,8 @@ CREATE TABLE {s}.held (
 );
 
 -- The content of a batch. The first arrays have an element for each change, in the order of their
--- positions. The last three have one for each record: its change, from 1, and how many records of
--- that change follow it. Of a change with a snapshot, only the snapshot is sent.
+-- positions. The last three have one for each row of records: its change, from 1, and how many
+-- records of that change follow it. Of a change with a snapshot, only the snapshot is sent.
 CREATE FUNCTION {s}.add_records(
     _kind smallint, _at_ms bigint, snapshots bytea[],
     names bytea[], slots integer[], states bytea[], labels bytea[], marks bytea[],
@@ -105,21 +106,6 @@ BEGIN
         SELECT ids[r.change], versions[r.change] - r.following, lasts[r.change] - r.following,
             _at_ms, r.body
         FROM unnest(changes, followers, bodies) AS r (change, following, body);
-END $$;
-
-CREATE FUNCTION {s}.remove_streams(_kind smallint, names bytea[]) RETURNS void LANGUAGE plpgsql
-SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan
-SET jit = off AS $$
-DECLARE
-    _name bytea;
-    gone record;
-BEGIN
-    -- A plan for `= ANY` may use only the kind from the index.
-    FOREACH _name IN ARRAY names LOOP
-        DELETE FROM {s}.stream WHERE kind = _kind AND name = _name
-            RETURNING id, first_version INTO gone;
-        DELETE FROM {s}.record WHERE stream = gone.id AND version >= gone.first_version;
-    END LOOP;
 END $$;
 
 -- Forgets the notes before `from_ms`, and adds one unless `_open_ms` is null.

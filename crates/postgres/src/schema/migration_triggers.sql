@@ -1,5 +1,5 @@
--- Keeps nodes up to 0.4.0 out of a migrated store: they cannot read labels, failures and restarts.
--- It adds only what is missing, and nothing to a store that is not migrated.
+-- Keeps nodes up to 0.4.0 out of a migrated store: they cannot read labels, failures, restarts and
+-- packs. It adds only what is missing, and nothing to a store that is not migrated.
 DO $do$
 DECLARE
     store oid := (SELECT relnamespace FROM pg_class WHERE oid = (SELECT tableoid FROM {s}.meta));

@@ -10,6 +10,7 @@ use handfast_storage::{LogName, Memory, Storage, Target as _};
 use super::{
     ADMIT_OLDER_NODES, Bed, assert_refused, put,
     refusals::Role,
+    shared_logs::closed,
     shares::{holding, join, open_streams, write},
     until,
 };
@@ -112,6 +113,28 @@ fn a_silent_older_node_holds_the_migration_back_until_it_has_no_work() {
     finish_labelled(&mut *log);
     assert_eq!(open_streams(&share), ["open"]);
     assert_fails(&bed, OLD_JOIN_SHARE, TOO_OLD);
+}
+
+#[test]
+fn records_are_packed_only_once_no_older_node_can_read_them() {
+    let bed = unmigrated();
+    bed.sql(LIST_OLD_NODE);
+    bed.connect().unwrap().spread().unwrap();
+    let node = bed.node("a");
+    let share = join(&node);
+    holding(&share).take(Blocks::ALL).unwrap();
+    let mut log = share.take_log(LogName::Transactions).unwrap();
+    log.append(&closed(&[("run", 3)]), 1).unwrap();
+    assert_eq!(bed.sql("SELECT convert_from(body, 'UTF8') FROM {s}.record"), "{}\n{}\n{}");
+
+    // The migration must bring the function, because that of 0.4.0 knows no packs.
+    bed.sql("DROP FUNCTION {s}.add_shared_records; DELETE FROM {s}.node WHERE name = 'old'");
+    bed.node("b");
+    until(|| log.reader().is_migrated().then_some(()));
+    log.append(&closed(&[("run", 3)]), 2).unwrap();
+    assert_eq!(bed.sql("SELECT version FROM {s}.record ORDER BY version"), "1\n2\n3\n6");
+    let read = log.read("run").unwrap();
+    assert_eq!(Vec::from_iter(read.iter().map(|entry| entry.position)), [1, 2, 3, 4, 5, 6]);
 }
 
 #[test]

@@ -73,7 +73,7 @@ fn in_k(branch: u8) -> Queued {
 }
 
 /// Closed streams, each with so many records.
-fn closed(streams: &[(&str, usize)]) -> Batch {
+pub(super) fn closed(streams: &[(&str, usize)]) -> Batch {
     let mut batch = Batch::default();
     for &(stream, count) in streams {
         let (stream, records) = (Arc::from(stream), vec!["{}".into(); count]);
@@ -138,6 +138,22 @@ fn positions_go_on_from_format_1_in_one_order_and_survive_a_lost_answer() {
     assert_eq!(one.log.open_streams().unwrap(), []);
     assert!(matches!(write(&mut *one.log, "a"), Err(LogError::Unusable { .. })));
     assert_eq!(two.log.read("a").unwrap().len(), 8);
+}
+
+#[test]
+fn records_of_a_pack_keep_their_positions_if_other_shares_take_some_between() {
+    let bed = spread(Bed::new());
+    // As if another share took two positions after each of ours.
+    bed.sql("ALTER SEQUENCE {s}.position_1 INCREMENT BY 3");
+    let relay = Relay::to(&bed.settings.url);
+    let mut one = Holder::of(&bed.node_at("one", &relay.url), &["a", "b"]);
+    relay.plan("add_shared_records", Fault::LoseResponse);
+    assert_eq!(one.log.append(&closed(&[("a", 10), ("b", 1)]), 1).unwrap(), 3..34);
+    assert!(relay.has_happened());
+    assert_eq!(bed.sql("SELECT count(*) FROM {s}.record"), "3");
+    let read: Vec<_> = one.log.read("a").unwrap().iter().map(|entry| entry.position).collect();
+    assert_eq!(read, [3, 6, 9, 12, 15, 18, 21, 24, 27, 30]);
+    assert_eq!(one.log.read("b").unwrap()[0].position, 33);
 }
 
 #[test]
