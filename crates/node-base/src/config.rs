@@ -137,7 +137,7 @@ pub struct Limits {
     pub statements_max: usize,
     /// The maximum number of parameters of a statement.
     pub params_max: usize,
-    /// The maximum length of a statement's text.
+    /// The maximum length of a statement's text, and of a call's body.
     pub text_bytes_max: usize,
     /// The maximum length of a gid or branch name.
     pub name_bytes_max: usize,

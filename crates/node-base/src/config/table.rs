@@ -339,7 +339,8 @@ const OF_NODE: &[Setting] = &[
         "limits.text_bytes_max",
         (1, 64 << 20, "bytes"),
         "65536",
-        "The maximum length of a statement's text. Parameters are limited only by the body size.",
+        "The maximum length of a statement's text, and of a call's body. Parameters are limited \
+         only by the body size.",
     ),
     number(
         "limits.name_bytes_max",

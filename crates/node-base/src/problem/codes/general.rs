@@ -177,8 +177,8 @@ codes! {
          its call may use only the input."
         "Begin the transaction with `open`, and ask the service that keeps the marker.";
     RETRY_OUT_OF_RANGE "retry_out_of_range" 422 "A retry setting is out of range"
-        "`attempts` must be 1 to 1,000, `call_ms` at most a minute, and other durations at most a \
-         day. `cap_ms` must not be less than `first_ms`."
+        "`attempts` must be 1 to 1,000, `call_ms` at most a minute (for a worker's function, a \
+         day), and other durations at most a day. `cap_ms` must not be less than `first_ms`."
         "Use a number within the range.";
     NOT_EDITABLE "not_editable" 422 "An edit cannot change this field"
         "An edit replaces the calls of a step, reservation or delivery. It cannot change the \
