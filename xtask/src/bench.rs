@@ -24,11 +24,11 @@ pub struct Options {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover`, `/sagas` and `/scale`. `console`, `console/postgres`, `waiting`, `isolation`,
-    /// `sessions` (or `sessions/postgres` and `/mysql` for open transactions, and `/go`,
-    /// `/go-mysql`, `/python`, `/typescript` and `/spring` for leases) and `brokers` (or
-    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named, as do `backlog` and
-    /// `labels`.
+    /// `/handover`, `/sagas` and `/scale`. `console`, `console/postgres`, `waiting`,
+    /// `isolation`, `sessions` (or `sessions/postgres` and `/mysql` for open transactions, and
+    /// `/go`, `/go-mysql`, `/python`, `/typescript` and `/spring` for leases) and `brokers` (or
+    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named, as do `cluster/steady`,
+    /// `backlog` and `labels`.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
@@ -42,6 +42,9 @@ pub struct Options {
     /// The sagas a second that each node gets in `cluster/scale`.
     #[arg(long)]
     scale_rate: Option<u32>,
+    /// The sagas a second that each of the three nodes gets in `cluster/steady`.
+    #[arg(long)]
+    steady_rate: Option<u32>,
     /// The numbers of sagas that wait in `waiting`, with commas between them.
     #[arg(long)]
     waiting: Option<String>,
@@ -79,7 +82,7 @@ pub struct Options {
     /// A `handfast` to measure instead of the one that is built.
     #[arg(long, conflicts_with = "record")]
     binary: Option<std::path::PathBuf>,
-    /// An earlier `handfast`, with which `isolation` compares the instructions of a plain transfer.
+    /// An earlier `handfast`, with which `isolation` and `cluster/steady` compare this one.
     #[arg(long)]
     earlier: Option<std::path::PathBuf>,
     /// Write the report to docs/internals/benchmarks.md and the chart beside it. If only `saga`
@@ -114,6 +117,7 @@ pub fn run(options: &Options) -> Result<()> {
     bench.args(["--seconds", &options.seconds.to_string()]);
     bench.args(options.idle_seconds.map(|seconds| format!("--idle-seconds={seconds}")));
     bench.args(options.scale_rate.map(|rate| format!("--scale-rate={rate}")));
+    bench.args(options.steady_rate.map(|rate| format!("--steady-rate={rate}")));
     bench.args(options.waiting.as_ref().map(|sagas| format!("--waiting={sagas}")));
     bench.args(options.waiting_timers.map(|timers| format!("--waiting-timers={timers}")));
     bench.args(options.backlog.as_ref().map(|messages| format!("--backlog={messages}")));

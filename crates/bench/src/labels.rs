@@ -4,23 +4,23 @@ mod history;
 
 use std::{path::Path, process::Command, sync::Arc, time::Instant};
 
-use hyper::Request;
 use serde_json::{Value, json};
 
-use self::history::{History, ORIGINAL, RUNS_PER_CUSTOMER, customer};
+use self::history::{History, ORIGINAL, RUNS_PER_CUSTOMER};
 use crate::{
     Args, Line, Result,
     cluster::Store,
     median,
     node::{self, Process, free_port},
-    saga::{Ask, CLIENTS, Connection, Gid, HANDFAST, Load, Pace, Service, WARM_UP_SECONDS},
+    saga::{
+        CLIENTS, Connection, Load, Pace, Service, WARM_UP_SECONDS,
+        stored::{LABELLED, PLAIN, customer, input},
+    },
 };
 
 const PAGE_LINES: usize = 50;
 /// How often each page is read; the median counts.
 const READS: usize = 31;
-const LABELLED: &str = "/v1/sagas/labelled:run";
-const PLAIN: &str = "/v1/sagas/plain:run";
 
 /// The cases to measure.
 #[derive(clap::Args)]
@@ -84,7 +84,7 @@ async fn run_original(args: &Args, directory: &Path) -> Result<()> {
     let service = Service::start(0)?;
     let node = start(args, directory, "--data-dir=node", &service).await?;
     let body = json!({ "gid": ORIGINAL, "ack": "applied", "input": input(ORIGINAL) });
-    Connection::open(node.port).await?.post(LABELLED, body.to_string()).await?;
+    Connection::open(node.port).await?.post(LABELLED.ask().path, body.to_string()).await?;
     node.terminate().await
 }
 
@@ -112,22 +112,9 @@ async fn start(args: &Args, directory: &Path, storage: &str, service: &Service) 
     program.args(["serve", storage, "--listen", &format!("127.0.0.1:{port}")]);
     program.args(["--resource", &service.resource()]).current_dir(directory);
     let node = Process::ready(&mut program, port).await?;
-    let steps = ["one", "two"].map(|name| {
-        json!({ "name": name, "resource": "noop", "kind": "step",
-            "do": format!("POST /{name}"), "undo": format!("POST /{name}-undo") })
-    });
-    let two = json!({ "customer": "{{input.customer}}", "shop": "{{input.shop}}" });
-    for (name, labels) in [("labelled", two), ("plain", json!({}))] {
-        let saga = json!({ "name": name, "version": 1, "labels": labels, "branches": steps });
-        let put = Request::put(format!("/v1/sagas/{name}")).header("host", "localhost");
-        let put = put.header("content-type", "application/json").body(saga.to_string().into())?;
-        Connection::open(port).await?.send(put).await?;
-    }
+    LABELLED.store(port).await?;
+    PLAIN.store(port).await?;
     Ok(node)
-}
-
-fn input(customer: &str) -> Value {
-    json!({ "customer": customer, "shop": "north" })
 }
 
 /// The time of each kind of page. A page with the wrong number of lines ends the benchmark.
@@ -160,12 +147,7 @@ async fn pages_ms(node: &Process, history: &History) -> Result<Vec<(&'static str
 
 /// Sagas a second with labels and without, in alternating rounds.
 async fn rates(args: &Args, node: &Process, service: &Arc<Service>) -> Result<[f64; 2]> {
-    let body: fn(Gid, u16) -> String = |gid, _| {
-        let new_customer = customer(u64::MAX - gid.number);
-        json!({ "gid": gid.to_string(), "input": input(&new_customer) }).to_string()
-    };
-    let loads =
-        [LABELLED, PLAIN].map(|path| Load::new(node.port, Ask { path, body, ..HANDFAST }, service));
+    let loads = [LABELLED, PLAIN].map(|saga| Load::new(node.port, saga.ask(), service));
     let mut rates = [Vec::new(), Vec::new()];
     for _ in 0..args.rounds {
         for (load, rates) in loads.iter().zip(&mut rates) {

@@ -49,14 +49,15 @@ struct Args {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover`, `/sagas` and `/scale`. `console`, `console/postgres`, `waiting`, `isolation`,
-    /// `backlog`, `labels`, `sessions` (or `sessions/postgres`, `/mysql`) and `brokers` (or
-    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
+    /// `/handover`, `/sagas` and `/scale`. `cluster/steady`, `console`,
+    /// `console/postgres`, `waiting`, `isolation`, `backlog`, `labels`, `sessions` (or
+    /// `sessions/postgres`, `/mysql`) and `brokers` (or `brokers/kafka`, `/rabbitmq`, `/nats`) run
+    /// only if they are named.
     only: Vec<String>,
     /// The binary to measure.
     #[arg(long)]
     binary: PathBuf,
-    /// An earlier binary, with which `isolation` compares the instructions of a plain transfer.
+    /// An earlier binary, with which `isolation` and `cluster/steady` compare this one.
     #[arg(long)]
     earlier: Option<PathBuf>,
     /// The audits of each kind in `isolation`.
@@ -121,6 +122,9 @@ struct Args {
     /// The sagas a second that each node gets in `cluster/scale`.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     scale_rate: u32,
+    /// The sagas a second that each of the three nodes gets in `cluster/steady`.
+    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    steady_rate: u32,
     #[command(flatten)]
     backlog_cases: backlog::Options,
     #[command(flatten)]

@@ -10,6 +10,7 @@ mod mixed;
 mod parts;
 mod peers;
 mod service;
+pub mod stored;
 mod systems;
 
 use std::fmt::Write as _;

@@ -1,6 +1,10 @@
 //! The nodes.
 
-use std::{path::PathBuf, process::Command, time::Instant};
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+    time::Instant,
+};
 
 use handfast_client::{Handfast, wire::NodeRole};
 
@@ -34,8 +38,18 @@ impl Nodes {
         count: usize,
     ) -> Result<Self> {
         let flags = resources.iter().map(|one| format!("--resource={one}")).collect();
+        Self::start_program(&args.binary, store, flags, count).await
+    }
+
+    /// The same with any `handfast`, and any flags of `serve`.
+    pub async fn start_program(
+        binary: &Path,
+        store: &Store,
+        flags: Vec<String>,
+        count: usize,
+    ) -> Result<Self> {
         let store = store.empty_database().await?;
-        let mut nodes = Self { all: Vec::new(), store, binary: args.binary.clone(), flags };
+        let mut nodes = Self { all: Vec::new(), store, binary: binary.into(), flags };
         for _ in 0..count {
             nodes.add(free_port()?).await?;
         }

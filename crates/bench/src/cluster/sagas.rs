@@ -1,4 +1,5 @@
-//! Sagas of two steps, compared with dtmrs over the same primary and standby.
+//! Sagas of two steps, compared with dtmrs over the same primary and standby, and with a node on a
+//! data directory.
 
 use handfast_client::wire::NodeRole;
 
@@ -13,8 +14,9 @@ pub async fn run(args: &Args, store: &Store) -> Result<Vec<Line>> {
     if args.dtmrs.is_none() {
         eprintln!("NOT MEASURED: dtmrs, PostgreSQL: dtmrs is not installed");
     }
-    let (mut direct, mut forwarded, mut rival) = (Vec::new(), Vec::new(), Vec::new());
+    let [mut direct, mut forwarded, mut alone, mut rival] = [const { Vec::new() }; 4];
     for _ in 0..args.rounds {
+        alone.push(on_directory(args).await?);
         let [at_owner, at_standby] = handfast(args, store).await?;
         direct.push(at_owner);
         forwarded.push(at_standby);
@@ -30,7 +32,29 @@ pub async fn run(args: &Args, store: &Store) -> Result<Vec<Line>> {
         unit: "sagas/s, against dtmrs over the same PostgreSQL",
         aim,
     };
-    Ok(vec![line("the owner", direct, "≥ 5; floor 2"), line("a standby", forwarded, "none")])
+    let against_directory = Line {
+        yardstick: median(alone),
+        unit: "sagas/s, against a node on a data directory",
+        ..line("the owner", direct.clone(), "≥ 0.8; floor 0.6")
+    };
+    Ok(vec![
+        line("the owner", direct, "≥ 5; floor 2"),
+        line("a standby", forwarded, "none"),
+        against_directory,
+    ])
+}
+
+/// Sagas per second at a single node with a data directory.
+async fn on_directory(args: &Args) -> Result<f64> {
+    let service = Service::start(CLIENTS)?;
+    let directory = node::directory()?;
+    let flags = [format!("--resource={}", service.resource())];
+    let process = node::Process::start(&args.binary, "serve", directory.path(), &flags).await?;
+    let load = Load::new(process.port, HANDFAST, &service);
+    load.round(CLIENTS, Pace::Done, WARM_UP_SECONDS).await?;
+    let rate = load.round(CLIENTS, Pace::Done, args.seconds).await?.per_second;
+    service.verify(load.told()).await?;
+    Ok(rate)
 }
 
 /// Sagas per second at the owner, and through a standby.

@@ -5,7 +5,7 @@ use std::{path::Path, time::SystemTime};
 use handfast_core::machine::Summary;
 use handfast_log::{Batch, Change, ListQuery, Log as _, LogReader as _, Sqlite, SqliteOptions};
 
-use crate::Result;
+use crate::{Result, saga::stored::customer};
 
 /// The gid and the customer of the real run.
 pub const ORIGINAL: &str = "original-run";
@@ -56,9 +56,4 @@ impl History {
     pub fn time_ms(&self, fraction: f64) -> u64 {
         self.began_ms + (fraction * DURATION_MS as f64) as u64
     }
-}
-
-/// A customer's address. Consecutive numbers are far apart in the index, as real addresses are.
-pub fn customer(number: u64) -> String {
-    format!("{:016x}@example.test", number.wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }
