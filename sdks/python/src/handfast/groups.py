@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict
 
+from ._db import django_connections
 from ._db.connection import blocking, handled
 from ._io import Backoff, block
 from ._link.client_bases import AsyncClient, BlockingClient
@@ -64,6 +65,10 @@ class WorkerOptions(TypedDict, total=False):
     upcast: str
 
 
+class _StoppedWaiting(Exception):
+    """The worker stops while a handler waits. The event goes back without using an attempt."""
+
+
 class Group:
     """A consumer group, which need not exist yet: `hf.group(name)`."""
 
@@ -80,7 +85,8 @@ class Group:
         Events with the same key are handled in order. If the handler raises, the event is tried
         again as the group's settings say.
         """
-        block(_Worker(self._link, self._path, blocking(handler), **options).run())
+        handle = django_connections.closing_broken()(blocking(handler))
+        block(_Worker(self._link, self._path, handle, **options).run())
 
 
 class AsyncGroup:
@@ -97,7 +103,12 @@ class AsyncGroup:
         self, handler: Callable[[Event], Awaitable[object]], **options: Unpack[WorkerOptions]
     ) -> None:
         """As `Group.run`."""
-        await _Worker(self._link, self._path, handler, **options).run()
+
+        async def handle(event: Event) -> None:
+            async with django_connections.closing_broken_async():
+                await handled(handler(event))
+
+        await _Worker(self._link, self._path, handle, **options).run()
 
 
 async def _create(link: Link, path: str, settings: Settings) -> None:
@@ -192,6 +203,8 @@ class _Worker:
                 return False
             try:
                 await handled(self._handler(event))
+            except _StoppedWaiting:
+                return False
             except Exception as error:
                 _log.exception("the handler of the event at position %d failed", event.position)
                 failed = {**lease, "position": event.position, "reason": repr(error)[:1000]}

@@ -8,27 +8,30 @@ published again under the same ids.
 from __future__ import annotations
 
 import hashlib
+import logging
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from . import barrier, json, outcome
 from ._call import Call, checked_name
 from ._db.connection import adapt, blocking, finish, resolved, transaction, transaction_async
 from ._events.incoming import BadMessage, Incoming
-from ._io import block
+from ._io import Backoff, block
 from ._link.node_calls import Link
 from ._serving.guards import guarded_handler, watch_other_connections
 from .branches import Branches, refuse_rounded
-from .events import NewEvent, _append
+from .events import Event, NewEvent, _append
+from .groups import _StoppedWaiting
 from .template import Template
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
     from .client import AsyncHandfast, Handfast
-    from .groups import Settings, WorkerOptions
+    from .groups import Settings, Stop, WorkerOptions
 
 __all__ = [
     "BYTES_MAX",
@@ -46,6 +49,7 @@ EVENTS_MAX = 64
 BYTES_MAX = 60_000
 """The most JSON of the events and the ids of their cause: it fits into a transaction's input."""
 
+_log = logging.getLogger("handfast")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
@@ -101,6 +105,35 @@ class _Base:
             refuse_rounded(events, "events")
         return events
 
+    async def _through_outage(self, handle: Callable[[], object], stop: Stop | None) -> None:
+        """Otherwise each event would use up its attempts, and its key would need an operator."""
+        while True:
+            try:
+                await resolved(handle())
+                return
+            except Exception as error:
+                # A `database` of the wrong type would never respond.
+                if isinstance(error, TypeError) or await self._database_responds():
+                    raise
+                _log.warning("the participant `%s` waits for its database: %r", self._name, error)
+            await self._wait_for_database(stop)
+
+    async def _wait_for_database(self, stop: Stop | None) -> None:
+        backoff = Backoff(0.05, 1)
+        while stop is None or not stop.is_set():
+            await backoff.wait(self._link.io)
+            if await self._database_responds():
+                return
+        raise _StoppedWaiting
+
+    async def _database_responds(self) -> bool:
+        try:
+            async with transaction_async(self._database, for_barrier=True) as db:
+                await adapt(db).run(["SELECT 1"])
+        except Exception:
+            return False
+        return True
+
     async def _publish(self, gid: str, cause: Incoming, events: list[dict[str, Any]]) -> None:
         if not events:
             return
@@ -148,8 +181,16 @@ class Participant(_Base):
         self._group.create(**settings)
 
     def run(self, handler: Handler, **options: Unpack[WorkerOptions]) -> None:
-        """Handles the events of the consumer group of its name, which must exist."""
-        self._group.run(lambda event: self.handle(Incoming.of(event), handler), **options)
+        """Handles the events of the consumer group of its name, which must exist.
+
+        While the database is down, it waits, and the events use up no attempts.
+        """
+
+        def handle(event: Event) -> None:
+            once = partial(self.handle, Incoming.of(event), handler)
+            block(self._through_outage(once, options.get("stop")))
+
+        self._group.run(handle, **options)
 
     def handle(self, event: Incoming, handler: Handler) -> None:
         """Runs `handler(event, db)` unless it ran before, commits, and publishes what it returned.
@@ -192,7 +233,12 @@ class AsyncParticipant(_Base):
 
     async def run(self, handler: AsyncHandler, **options: Unpack[WorkerOptions]) -> None:
         """As `Participant.run`."""
-        await self._group.run(lambda event: self.handle(Incoming.of(event), handler), **options)
+
+        async def handle(event: Event) -> None:
+            once = partial(self.handle, Incoming.of(event), handler)
+            await self._through_outage(once, options.get("stop"))
+
+        await self._group.run(handle, **options)
 
     async def handle(self, event: Incoming, handler: AsyncHandler) -> None:
         """As `Participant.handle`."""

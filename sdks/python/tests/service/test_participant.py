@@ -1,7 +1,11 @@
+import os
 import threading
+from types import SimpleNamespace
 
+import httpx
 import pytest
-from beds import Bed, add, credit, opened
+from beds import Bed, add, credit, install, opened
+from databases import VARIABLES, server_at
 
 from handfast import (
     AsyncHandfast,
@@ -91,6 +95,48 @@ async def test_events_that_were_committed_but_not_published_are_published_once(
     assert (service.works(), event.stream, event.data) == (2, "pay-1", 7)
     assert event.metadata == {"causationid": "p-1", "correlationid": "p-1", "source": "payment"}
     assert Incoming.of(event).correlationid == "p-1"
+
+
+@pytest.mark.parametrize("library", ["session", "async_session"])
+async def test_an_outage_of_the_database_uses_up_no_attempts(
+    postgres, library, hf, handfast_node, caplog
+):
+    install(postgres)
+    server = server_at("postgres", os.environ[VARIABLES["postgres"]].split(",")[0])
+    service = Service(Bed(postgres, library))
+    payment = service.at(handfast_node.url)
+
+    def allow_connections(value):
+        server.run(f"ALTER DATABASE {postgres.name} ALLOW_CONNECTIONS {value}")
+
+    def parked():
+        return httpx.get(f"{handfast_node.url}/v1/groups/payment").json()["parked"]
+
+    async def parked_after_run(is_set, then):
+        caplog.clear()
+        await resolved(payment.run(service.work(then), stop=SimpleNamespace(is_set=is_set)))
+        return parked()
+
+    await resolved(payment.create_group(types=["Placed"], retry={"attempts": 1}))
+    hf.events.append(NewEvent("order-1", "Placed"))
+    allow_connections(False)
+    try:
+        assert await parked_after_run(lambda: bool(caplog.records), paid) == 0
+        assert "waits for its database" in caplog.text
+
+        def end_outage_and_stop_when_paid():
+            allow_connections(bool(caplog.records))
+            return hf.events.last_position() == 2
+
+        assert await parked_after_run(end_outage_and_stop_when_paid, paid) == 0
+    finally:
+        allow_connections(True)
+    assert service.works() == 1
+
+    # While the database responds, an error still counts.
+    hf.events.append(NewEvent("order-2", "Placed"))
+    assert await parked_after_run(lambda: bool(caplog.records), lambda _: 1 / 0) == 1
+    await resolved(service.clients[0].close())
 
 
 async def test_a_broker_gets_the_same_deliveries_each_time(service, recorder):

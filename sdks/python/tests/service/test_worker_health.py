@@ -69,11 +69,12 @@ if fork := os.fork():
 time.sleep(600)
 """
 DJANGO_WORKER = """
-import django
+import asyncio, django, itertools, threading
+from types import SimpleNamespace
 from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.db import connection
-from handfast import Handfast, Saga
+from handfast import AsyncHandfast, Handfast, NewEvent, Saga
 
 settings.configure(DATABASES={"default": DATABASE | {"CONN_MAX_AGE": None}})
 django.setup()
@@ -92,6 +93,27 @@ async def awaited(call):
 
 with Handfast().worker(saga, database="default", concurrency=1):
     Handfast().run_saga(saga)
+
+def consumer(name):
+    Handfast().events.append(NewEvent(name, name))
+    Handfast().group(name).create(types=[name], retry={"first_ms": 1})
+    stop, attempts = threading.Event(), itertools.count(1)
+
+    def handle(_):
+        call = SimpleNamespace(attempt=next(attempts))
+        if call.attempt == 2:
+            stop.set()
+        query(call)
+        handled.append(name)
+
+    return handle, stop
+
+handled = []
+handle, stop = consumer("blocking")
+Handfast().group("blocking").run(handle, stop=stop)
+handle, stop = consumer("awaited")
+asyncio.run(AsyncHandfast().group("awaited").run(sync_to_async(handle), stop=stop))
+assert handled == ["blocking", "awaited"], handled
 """
 
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import contextlib
 import logging
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
 from .. import barrier, cancellation, json
 from .._call import Call
+from .._db import django_connections
 from .._db.connection import _enter, adapt, is_async_source, transaction_async
 from .._sagas.functions import BadInput, Function
 from .._sagas.values import OMITTED, is_omitted
@@ -102,7 +103,7 @@ class Functions:
                 attempt.function = served.function
                 stack.enter_context(_in_trace(attempt))
                 if served.function.is_async:
-                    await stack.enter_async_context(_closing_broken_django_connections())
+                    await stack.enter_async_context(django_connections.closing_broken_async())
                 else:
                     stack.enter_context(_as_django_request())
                 await _enter(stack, self._context())
@@ -234,7 +235,7 @@ def _in_trace(attempt: Attempt) -> Iterator[None]:
 @contextlib.contextmanager
 def _as_django_request() -> Iterator[None]:
     """Django keeps a connection for each thread, also a broken one, until a request ends."""
-    if not _uses_django():
+    if not django_connections.uses_django():
         yield
         return
     from django.db import close_old_connections
@@ -244,30 +245,3 @@ def _as_django_request() -> Iterator[None]:
         yield
     finally:
         close_old_connections()
-
-
-@contextlib.asynccontextmanager
-async def _closing_broken_django_connections() -> AsyncIterator[None]:
-    """Django's async queries share one thread, whose sound connections others may be using."""
-
-    def close_broken() -> None:
-        from django.db import connections
-
-        for one in connections.all():
-            if one.connection is not None and one.errors_occurred and not one.is_usable():
-                one.close()
-
-    try:
-        yield
-    except Exception:
-        if _uses_django():
-            from asgiref.sync import sync_to_async
-
-            with contextlib.suppress(Exception):
-                await sync_to_async(close_broken)()
-        raise
-
-
-def _uses_django() -> bool:
-    conf = sys.modules.get("django.conf")
-    return bool("django.db" in sys.modules and conf and conf.settings.configured)
