@@ -343,6 +343,7 @@ class Saga(Adds[None]):
             self.step(name, self.resource, call, **options)
         step._saga, step._branch, self._steps[name] = self, self._branches[-1], step
         step._functions["do"].saga_branches = lambda: self.definition()["branches"]
+        step._functions["do"].pauses = step._branch["kind"] == "step" and self._pauses(name)
         if not is_after_abort and not self._follows_a_function(step._branch):
             step._functions["do"].input_schema = self._fields.get("input")
         if earlier and "undo" in earlier._functions:
@@ -351,6 +352,11 @@ class Saga(Adds[None]):
         for original in step._originals:
             original._copies.append(step)
         return step
+
+    def _pauses(self, name: str) -> bool:
+        defaults = self._fields.get("defaults", {})
+        own = defaults.get("steps", {}).get(name, {})
+        return bool(own.get("on_exhausted", defaults.get("on_exhausted")) == "pause")
 
     def _call_of(self, name: str, version: int) -> str:
         """How the calls of a version begin if it is served in the same place as this one."""

@@ -20,6 +20,7 @@ from handfast import (
     Cancelled,
     Handfast,
     NotFound,
+    Paused,
     Refused,
     Saga,
     Started,
@@ -128,6 +129,49 @@ def test_an_output_that_does_not_fit_is_refused_without_an_undo(hf, saga):
     second.undo(lambda: undone.append(1))
     with hf.worker(saga):
         assert (aborted(hf, saga).body["code"], undone) == ("bad_input", [])
+
+
+def test_a_type_that_a_deployment_has_broken_cancels_no_run_that_pauses(hf):
+    rejected = {"first"}
+
+    @dataclass
+    class Order:
+        name: str
+
+        def __post_init__(self):
+            if self.name in rejected:
+                raise ValueError("a new rule")
+
+    saga = Saga("broken-types", version=1, input=Order, on_exhausted="pause")
+
+    @saga.external
+    def first(input: Order) -> str:
+        rejected.add("input")
+        return input.name
+
+    @saga.external(**ONCE, only_if="first == 'output'")
+    def takes_output(first: int): ...
+
+    @saga.external(**ONCE, after=["first"], only_if="first == 'input'")
+    def takes_input(input: Order): ...
+
+    @saga.external(**ONCE, after=["first"], only_if="first == 'abort'", on_exhausted="abort")
+    def aborts(first: int): ...
+
+    def run(name):
+        return hf.run_saga("broken-types", {"name": name})
+
+    with hf.worker(saga):
+        for name in ("input", "output"):
+            with pytest.raises(Paused) as paused:
+                run(name)
+            assert paused.value.step == f"takes_{name}"
+            hf.get_run(paused.value.gid).cancel("the test ends")
+        # No function has accepted this input, so the fault is the caller's.
+        for name in ("first", "abort"):
+            with pytest.raises(Aborted) as refused:
+                run(name)
+            assert refused.value.body["code"] == "bad_input"
 
 
 @pytest.mark.parametrize("kind", [ValueError, SystemExit])

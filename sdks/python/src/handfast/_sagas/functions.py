@@ -56,6 +56,8 @@ class Function:
         self.readers: list[values.Reader] = []
         self.is_delivery = False
         self.is_external = False
+        self.pauses = False
+        """Whether it is the do of a step that waits for an operator when its retries are over."""
         self.input_schema: _types.Schema | None = None
         """Set if no other function may have checked the input before this one."""
         self.saga_branches: Callable[[], Any] | None = None
@@ -227,15 +229,32 @@ class Function:
             warn = partial(self._warn_once, "defaults of input")
             values.check_input(self._input, body.get("input"), self.input_schema, warn)
         elif "input" not in self._hints and call.kind == "do":
-            _types.load(self._input, body.get("input"), "input")
+            self._load("input", self._input, body.get("input"))
         if output and given["output"] is None and not _types.allows_none(self._hints.get("output")):
             # An undo must not be stuck because it has declared a dict for a step without output.
             given["output"] = {}
         arguments = {
-            name: _types.load(hint, given.get(name), name) for name, hint in self._hints.items()
+            name: self._load(name, hint, given.get(name)) for name, hint in self._hints.items()
         }
         for name, hint in self._hints.items():
             if self._sources[name].is_foreign and call.kind == "do":
                 warn = partial(self._warn_once, f"defaults of {name}")
                 defaults.check_fixed(hint, given.get(name), arguments[name], name, warn)
         return arguments
+
+    def _load(self, name: str, hint: Any, value: Any) -> Any:
+        try:
+            return _types.load(hint, value, name)
+        except _types.Misfit as misfit:
+            # A refusal would cancel the run, although a corrected program could finish it.
+            if self.pauses and self._has_passed_a_function(name, hint):
+                raise Misuse(
+                    f"`{name}` does not fit its type in `{self.name}`, although an earlier "
+                    "function has accepted or returned it: correct the type or its validator"
+                ) from misfit
+            raise
+
+    def _has_passed_a_function(self, name: str, hint: Any) -> bool:
+        if name == "input":
+            return hint is self._input and self.input_schema is None
+        return name not in OWN_PARAMETERS and not self._sources[name].is_foreign
