@@ -201,7 +201,7 @@ def test_asyncio_with_models_failures_and_a_second_database(database, tmp_path, 
     assert play("c", 7)["reason"]["code"] == "step_timeout"
     assert (test.calls.count("book"), credit(other)) == (10, 1001)
     test.fail(charge, OSError())
-    test.fail(refund, OSError(), times=1)
+    test.fail("refund", OSError(), times=1)
     assert play("d", 1)["state"] == "aborted"
     assert (test.calls[-2:], seen) == (["refund"] * 2, [None])
 

@@ -37,13 +37,17 @@ class _Failure:
     is_after_work: bool
 
 
+def _name_of(function: Function) -> str:
+    return getattr(function.work, "__name__", function.name)
+
+
 class _FailingFunctions:
     def __init__(self) -> None:
         self.failures: dict[Function, _Failure] = {}
         self.calls: list[str] = []
 
     async def run(self, function: Function, call: Call, db: Any, output: bytes | None) -> bytes:
-        self.calls.append(getattr(function.work, "__name__", function.name))
+        self.calls.append(_name_of(function))
         failure = self.failures.get(function)
         if failure is None or failure.times <= 0:
             return await function.run(call, db, output)
@@ -117,7 +121,7 @@ class SagaTest:
 
     def fail(
         self,
-        function: Callable[..., Any],
+        function: Callable[..., Any] | str,
         error: Exception,
         *,
         times: int | None = None,
@@ -125,14 +129,17 @@ class SagaTest:
     ) -> None:
         """Makes a step, undo or delivery raise `error`: always, or so many `times`.
 
+        `function` is the function, or its name as in `calls`, which stands for all of that name.
         `Refused` refuses, and any other error is an unknown result. With `after_work`, the function
         runs first, so that its outside effects happen.
         """
         work = function._functions["do"].work if isinstance(function, Step) else function
         steps = [step for saga in self._sagas for step in saga._steps.values()]
-        found = [one for step in steps for one in step._functions.values() if one.work is work]
+        served = [one for step in steps for one in step._functions.values()]
+        found = [one for one in served if one.work is work or _name_of(one) == work]
         if not found:
-            raise ValueError(f"{function!r} is no function of a served saga")
+            names = ", ".join(sorted({*map(_name_of, served)}))
+            raise ValueError(f"{function!r} is no function of a served saga: use one of {names}")
         failure = _Failure(error, math.inf if times is None else times, after_work)
         self._functions.failures.update(dict.fromkeys(found, failure))
 
