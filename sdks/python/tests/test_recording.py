@@ -14,7 +14,7 @@ from libraries import Base, Item, both, done, over
 from sqlalchemy.orm import Session
 
 from handfast import Handfast, Template
-from handfast.testing import RecordedDelivery, RecordedStart
+from handfast.testing import RecordedDelivery, RecordedStart, without_recording
 
 PAGE = Path(__file__).parents[3] / "docs/reference/python.md"
 TEXT = "{{input.x}} {{'{{'}} \\"
@@ -24,7 +24,7 @@ from django.db import transaction
 from django.test import TestCase
 from django.utils.translation import gettext_lazy
 from handfast import Handfast
-from handfast.testing import recorded
+from handfast.testing import recorded, without_recording
 
 hf = Handfast({url!r})
 
@@ -51,6 +51,17 @@ class First(TestCase):
 
 class Second(First):
     pass
+
+class WithoutRecording(TestCase):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        outside = without_recording()
+        outside.__enter__()
+        cls.addClassCleanup(outside.__exit__, None, None, None)
+
+    def test_a(self):
+        self.assertRaisesRegex(RuntimeError, "is off", recorded)
 """
 DJANGO_SETTINGS = """
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
@@ -172,7 +183,7 @@ def test_the_runner_of_django(tmp_path, recorder, processes):
     run = subprocess.run(
         [*command, "--parallel", processes], cwd=tmp_path, capture_output=True, text=True
     )
-    assert run.returncode == 0 and "Ran 4 tests" in run.stderr, run.stderr
+    assert run.returncode == 0 and "Ran 5 tests" in run.stderr, run.stderr
     assert recorder.requests == []
 
 
@@ -192,6 +203,14 @@ def test_other_work_raises_with_its_cure(hf, handfast_recorded):
     assert handfast_recorded.delivered == [
         RecordedDelivery("delivery-1", "shop", "POST /a", None, "{{gid}}")
     ]
+
+
+def test_one_test_can_call_a_node(handfast_node, handfast_recorded):
+    with Handfast(handfast_node.url) as hf:
+        with without_recording():
+            assert hf.events.last_position() == 0
+        hf.start_saga("booking", {}, "recorded")
+    assert [one.gid for one in handfast_recorded.started] == ["recorded"]
 
 
 def test_the_example_of_the_reference(hf, handfast_recorded):

@@ -79,6 +79,18 @@ def recording() -> Iterator[Recorded]:
         active = outer
 
 
+@contextmanager
+def without_recording() -> Iterator[None]:
+    """Turns the test mode off, for a test with a real node in a suite that otherwise records."""
+    global active
+    outer = active
+    active = None
+    try:
+        yield
+    finally:
+        active = outer
+
+
 def recorded() -> Recorded:
     """The current recording."""
     if active is None:
@@ -90,5 +102,5 @@ def needs_node(work: str) -> RuntimeError:
     """It is no `HandfastError`, which the application might handle."""
     return RuntimeError(
         f"{work} needs a node, and the test mode only records deliveries and starts: "
-        "run this test outside the recording, with `handfast.testing.Node`"
+        "run this test inside `handfast.testing.without_recording()`, with `handfast.testing.Node`"
     )

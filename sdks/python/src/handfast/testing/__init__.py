@@ -5,7 +5,14 @@ The node's binary is `HANDFAST_BINARY`, or else `handfast` on the PATH.
 
 from typing import Any
 
-from .._link.test_mode import Recorded, RecordedDelivery, RecordedStart, recorded, recording
+from .._link.test_mode import (
+    Recorded,
+    RecordedDelivery,
+    RecordedStart,
+    recorded,
+    recording,
+    without_recording,
+)
 from ._node import Node, binary
 from ._process import Process
 from ._sagas import SagaTest
@@ -20,6 +27,7 @@ __all__ = [
     "binary",
     "recorded",
     "recording",
+    "without_recording",
 ]
 
 

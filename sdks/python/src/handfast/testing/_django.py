@@ -7,12 +7,15 @@ from typing import Any
 
 from django.test.runner import DiscoverRunner, ParallelTestSuite, RemoteTestResult, RemoteTestRunner
 
-from .._link.test_mode import recorded, recording
+from .._link import test_mode
+from .._link.test_mode import recording
 
 
 class _ClearingResult(unittest.TestResult):
     def startTest(self, test: unittest.TestCase) -> None:
-        recorded().clear()
+        # A class of tests may have turned the test mode off.
+        if test_mode.active:
+            test_mode.active.clear()
         super().startTest(test)
 
 
