@@ -33,6 +33,6 @@ export class Group {
    * @throws ProblemError if the node refuses the worker. While the node is away, it waits.
    */
   work(handler: EventHandler, options: WorkOptions = {}): Promise<void> {
-    return new Worker(this.transport, this.#path, handler, options).run();
+    return new Worker(this.transport, this.name, this.#path, handler, options).run();
   }
 }

@@ -12,13 +12,15 @@ import { checkName } from "../call.js";
 import type { Handfast } from "../client.js";
 import { confine, type ConnectionOf, type Pool, text, transaction } from "../database.js";
 import { parseJson, stringifyJson } from "../json.js";
+import { Backoff } from "../link/backoff.js";
+import { reasonOf, warn } from "../log.js";
 import { refuseRounding } from "../request.js";
 import { verdict } from "../handlers/answers.js";
 import { template } from "../fields/template.js";
 import type * as wire from "../wire.js";
 import { checkEvent } from "./losses.js";
 import { BadMessage, fromStored, type IncomingEvent } from "./message.js";
-import type { WorkOptions } from "./worker.js";
+import { EventNotBegun, type WorkOptions } from "./worker.js";
 
 /** The most events that a handler emits: a transaction has no more branches. */
 const EVENTS_MAX = 64;
@@ -68,10 +70,15 @@ export class Participant<P extends Pool> {
     return this.hf.events.group(this.name).create({ stop_loops: true, ...settings });
   }
 
-  /** Handles the events of the consumer group of its name, which must exist. */
+  /**
+   * Handles the events of the consumer group of its name, which must exist. While the database is
+   * down, it waits, and the events use up no attempts.
+   */
   work<Data = unknown>(handler: ParticipantHandler<P, Data>, options?: WorkOptions): Promise<void> {
-    const group = this.hf.events.group(this.name);
-    return group.work((event) => this.handle(fromStored<Data>(event), handler), options);
+    return this.hf.events.group(this.name).work((event, lease) => {
+      const stops = options?.signal ? [lease.signal, options.signal] : [lease.signal];
+      return this.#handleThroughOutage(fromStored<Data>(event), handler, stops);
+    }, options);
   }
 
   /**
@@ -121,6 +128,44 @@ export class Participant<P extends Pool> {
       ...(isDone ? {} : { "handfast-answer": "refused" }),
     };
     return { to: replyTo, headers, body: Buffer.from("answer" in settled ? settled.answer : []) };
+  }
+
+  /** Otherwise a short outage would park the key of each event, until an operator retries it. */
+  async #handleThroughOutage<Data>(
+    event: IncomingEvent<Data>,
+    handler: ParticipantHandler<P, Data>,
+    stops: AbortSignal[],
+  ): Promise<void> {
+    for (;;) {
+      const attempt = { hasBegun: false };
+      try {
+        return await this.handle(event, (incoming, db) => {
+          attempt.hasBegun = true;
+          return handler(incoming, db);
+        });
+      } catch (error) {
+        // A handler that has begun may be what brings the database down, so its attempt counts.
+        if (attempt.hasBegun || (await this.#databaseResponds())) throw error;
+        const waits = `the participant \`${this.name}\` waits for its database`;
+        warn("HANDFAST_PARTICIPANT", `${waits}: ${reasonOf(error)}`);
+      }
+      await this.#waitForDatabase(stops);
+    }
+  }
+
+  async #waitForDatabase(stops: AbortSignal[]): Promise<void> {
+    const backoff = new Backoff(50, 1000);
+    do {
+      await backoff.wait();
+      if (stops.some((signal) => signal.aborted)) throw new EventNotBegun();
+    } while (!(await this.#databaseResponds()));
+  }
+
+  #databaseResponds(): Promise<boolean> {
+    return transaction(this.pool, (db) => db.query("SELECT 1")).then(
+      () => true,
+      () => false,
+    );
   }
 
   /** The stored form of the events. Refuses those that the node would refuse after the commit. */

@@ -10,9 +10,10 @@ import {
   type Pool,
   requireTransaction,
 } from "../database.js";
-import { messageOf, ProblemError } from "../errors.js";
+import { ProblemError } from "../errors.js";
 import { mayPass } from "../link/retry.js";
 import { escape, type Transport } from "../link/transport.js";
+import { reasonOf } from "../log.js";
 import type * as wire from "../wire.js";
 import type { EventFilter, Events } from "./events.js";
 import { handled } from "./losses.js";
@@ -197,7 +198,7 @@ export class Projector<P extends Pool> {
       if (dialectOf(db) === "mysql") await requireTransaction(db, "the projection");
     } catch (cause) {
       const what = `the event at position ${first.position} was not applied`;
-      throw new ApplyError(`${what}: ${messageOf(cause)}`, { cause });
+      throw new ApplyError(`${what}: ${reasonOf(cause)}`, { cause });
     }
   }
 
@@ -229,7 +230,8 @@ export class Projector<P extends Pool> {
   }
 
   #noteError(error: unknown): void {
-    if (this.#progress) this.#progress.error = messageOf(error);
+    const reason = error instanceof ApplyError ? error.message : reasonOf(error);
+    if (this.#progress) this.#progress.error = reason;
   }
 
   /** Reports the progress while it works, and at the end. A report that is lost does no harm. */

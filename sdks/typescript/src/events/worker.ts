@@ -4,9 +4,9 @@ import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 
 import { sleep } from "../link/backoff.js";
-import { messageOf } from "../errors.js";
 import { hasCode, persist } from "../link/retry.js";
 import type { CallOptions, Transport } from "../link/transport.js";
+import { printFailure, reasonOf } from "../log.js";
 import type * as wire from "../wire.js";
 import { type EventFilter, upcastText } from "./events.js";
 import { handled } from "./losses.js";
@@ -33,7 +33,12 @@ export interface WorkOptions extends Pick<EventFilter, "upcast"> {
   readonly leaseMs?: number;
   /** Ends the worker. */
   readonly signal?: AbortSignal;
+  /** Gets each error of the handler. By default it is printed. */
+  readonly onError?: (error: unknown, event: wire.StoredEvent) => unknown;
 }
+
+/** A handler of the SDK throws this to give its event back, without using up an attempt. */
+export class EventNotBegun extends Error {}
 
 /** The lease of some events. It is renewed until it is ended or lost. */
 class Lease {
@@ -70,6 +75,7 @@ export class Worker {
 
   constructor(
     private readonly transport: Transport,
+    private readonly group: string,
     private readonly path: string,
     private readonly handler: EventHandler,
     private readonly options: WorkOptions,
@@ -187,14 +193,24 @@ export class Worker {
           await handled(this.handler(event, { key, tries, signal: lease.signal }));
           return reports.done(event.position);
         } catch (error) {
+          if (error instanceof EventNotBegun) return "left";
+          this.#tellOnError(error, event);
           // The node hands out the later events of the key after this one.
-          reports.failed(event.position, messageOf(error));
+          reports.failed(event.position, reasonOf(error));
           return "ended";
         }
       });
       if (end) return end;
     }
     return "ended";
+  }
+
+  /** A mistake in `onError` must not end the worker. */
+  #tellOnError(error: unknown, event: wire.StoredEvent): void {
+    const subject = `the event at position ${event.position} of the group ${this.group}`;
+    const print = (): void => printFailure(subject, error);
+    const { onError = print } = this.options;
+    (async () => await onError(error, event))().catch(print);
   }
 
   async #keep(id: string, lease: Lease, first: number): Promise<never> {
@@ -233,8 +249,6 @@ class Reports {
   }
 
   failed(position: number, reason: string): void {
-    // The node refuses half of a surrogate pair, and a body without a limit.
-    const text = Buffer.from(reason.slice(0, 1000)).toString();
-    this.sent = this.sent.then(() => this.tell("failed", { position, reason: text }));
+    this.sent = this.sent.then(() => this.tell("failed", { position, reason }));
   }
 }

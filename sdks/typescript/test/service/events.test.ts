@@ -83,6 +83,26 @@ describe("a worker", () => {
     return group;
   };
 
+  test("prints a handler's error, and gives the node its causes", async (t) => {
+    const [group, stop] = [await create("causes"), new AbortController()];
+    const printed = t.mock.method(console, "error", () => undefined);
+    await append("causes-a", 1);
+    // As Drizzle reports that none of a host's addresses has accepted the connection.
+    const cause = new AggregateError([new Error("connect ECONNREFUSED")]);
+    const error = new Error(`Failed query: ${"x".repeat(2000)}`, { cause });
+    await group.work(
+      () => {
+        stop.abort();
+        throw Object.assign(error, { password: "hunter2" });
+      },
+      { signal: stop.signal },
+    );
+    assert.match(JSON.stringify(await group.get()), /Failed query: x+: connect ECONNREFUSED"/);
+    const output = printed.mock.calls.flatMap((call) => call.arguments).join();
+    assert.match(output, /of the group causes has failed: Error: Failed query.*ECONNREFUSED/s);
+    assert.doesNotMatch(output, /hunter2/);
+  });
+
   test("keeps the order of a key through failures", async () => {
     const [group, stop, seen] = [await create("order"), new AbortController(), [] as string[]];
     await Promise.all([append("order-a", "a1", "a2", "a3"), append("order-b", "b1", "b2")]);
@@ -91,7 +111,7 @@ describe("a worker", () => {
         if (data === "a2" && tries === 0) throw new Error("not yet");
         if (seen.push(data as string) === 5) stop.abort();
       },
-      { signal: stop.signal, parallel: 1 },
+      { signal: stop.signal, parallel: 1, onError: () => undefined },
     );
     assert.deepEqual(
       seen.toSorted((a, b) => a[0]!.localeCompare(b[0]!)),
@@ -102,6 +122,7 @@ describe("a worker", () => {
 
   test("counts neither a generator nor a list with a failure as done", async () => {
     const [group, stop, seen] = [await create("undone"), new AbortController(), [] as number[]];
+    const failed: unknown[] = [];
     await append("undone-a", 1, 2);
     await group.work(
       ({ data }, { tries }) => {
@@ -110,9 +131,10 @@ describe("a worker", () => {
         if (data === 2 || tries === 2) return undefined;
         return tries === 0 ? generator() : [Promise.reject(new Error("not yet"))];
       },
-      { signal: stop.signal },
+      { signal: stop.signal, onError: (_, { data }) => void failed.push(data) },
     );
     assert.deepEqual(seen, [0, 1, 2]);
+    assert.deepEqual(failed, [1, 1]);
   });
 
   test("renews its lease, and gives back what it has not begun", async () => {
@@ -225,6 +247,17 @@ for (const { name, needs, open } of DATABASES) {
       };
       await events.projector(db.pool, listed).catchUp();
       assert.equal(await number(db, SUM), 3);
+    });
+
+    test("names the cause of an error that has no message", async () => {
+      await using db = await open();
+      const stream = `causes-${name}`;
+      await append(stream, 1);
+      const projector = node.client.events.projector(db.pool, {
+        ...sums(stream),
+        apply: () => Promise.reject(new AggregateError([new Error("connect ECONNREFUSED")])),
+      });
+      await assert.rejects(projector.catchUp(), /was not applied: connect ECONNREFUSED$/);
     });
 
     test("stops before an event that fails, and skips none", async (t) => {

@@ -5,6 +5,8 @@ import type { Connection, IncomingEvent } from "../../src/index.js";
 import { BadMessage, barrier, fromStored, Handfast, Participant } from "../../src/index.js";
 import { readMessage, Refusal, UnknownError } from "../../src/index.js";
 import { startNode, type TestNode } from "../../src/testing.js";
+import { until } from "../support/http.js";
+import { collectWarnings } from "../support/warnings.js";
 import { type Database, DATABASES, number } from "./support.js";
 
 // The tests of the other SDKs expect the same key and stored form for this event.
@@ -72,6 +74,41 @@ for (const { name, needs, open } of DATABASES) {
         [["pay-1", 2n ** 70n, about]],
       );
       assert.deepEqual([await works(), fromStored(paid[0]!).correlationid], [1, "p-1"]);
+    });
+
+    test("an outage of the database uses up no attempts, but a bug does", async (t) => {
+      const warnings = collectWarnings(t, "HANDFAST_PARTICIPANT");
+      const [{ events }, points] = [node.client, new Participant(node.client, "points", db.pool)];
+      await points.createGroup({ types: ["Won"], retry: { attempts: 1 } });
+      await events.append([{ stream: "good", type: "Won" }]);
+      const refused = () => Promise.reject(new Error("connect ECONNREFUSED"));
+      const method = "getConnection" in db.pool ? "getConnection" : "connect";
+      const outage = t.mock.method(db.pool as unknown as Record<string, () => unknown>, method);
+      outage.mock.mockImplementation(refused);
+      const handler = working(({ subject }) => (subject === "good" ? [] : assert.fail("a bug")));
+      const failingKeys = async () => (await events.group("points").get()).failing ?? [];
+      const start = () => {
+        const stop = new AbortController();
+        const ended = points.work(handler, { signal: stop.signal, onError: () => undefined });
+        t.after(() => stop.abort());
+        return () => (stop.abort(), ended);
+      };
+
+      const stopFirst = start();
+      await until(() => outage.mock.callCount() > 0);
+      await stopFirst();
+      assert.deepEqual(await failingKeys(), []);
+
+      const stopSecond = start();
+      await until(() => warnings.length === 2);
+      outage.mock.restore();
+      await until(async () => (await events.group("points").get()).lag === 0);
+      await events.append([{ stream: "bad", type: "Won" }]);
+      await until(async () => (await failingKeys()).length > 0);
+      await stopSecond();
+      const keys = (await failingKeys()).map(({ key }) => key);
+      assert.deepEqual([keys, await works()], [["bad"], 1]);
+      assert.match(warnings[0]!, /`points` waits for its database: connect ECONNREFUSED/);
     });
 
     test("a broker gets the same deliveries each time", async () => {
