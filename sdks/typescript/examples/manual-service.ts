@@ -63,7 +63,7 @@ export async function eventsExample(): Promise<void> {
 
 export async function groupExample(): Promise<void> {
   const billing = hf.events.group("billing");
-  await billing.create({ types: ["OrderPaid"] });
+  await billing.create({ types: ["OrderPaid"], retry: { attempts: 60 } });
   await billing.work((event, lease) => sendInvoice(event.data, lease.signal), { signal });
 }
 

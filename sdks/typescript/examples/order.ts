@@ -6,7 +6,7 @@ import { z } from "zod";
 
 import { sendInvoice, voidInvoice } from "./billing.js"; // your provider's library
 
-const { DATABASE, HANDFAST_URL = "", PORT, SIGNING_SECRET = "" } = process.env;
+const { DATABASE, HANDFAST_SERVER = "", PORT, SIGNING_SECRET = "" } = process.env;
 const pool = new pg.Pool({ connectionString: DATABASE }).on("error", console.error);
 const step = steps({ pool, secret: SIGNING_SECRET });
 const Order = z.object({ item: z.string(), count: z.int().min(1) });
@@ -45,7 +45,7 @@ export const order = step
 const app = express().use(step.mount(order));
 
 if (process.argv[1] === import.meta.filename) {
-  const hf = new Handfast(HANDFAST_URL, { literalStrings: true });
+  const hf = new Handfast(HANDFAST_SERVER, { literalStrings: true });
   app.put("/orders/:gid", express.json(), async ({ params: { gid }, body }, response) => {
     await hf.startSaga(order, { gid, input: body });
     response.sendStatus(202);

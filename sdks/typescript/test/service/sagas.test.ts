@@ -253,7 +253,7 @@ test("the manual's order passes the tools, commits and is undone", needsPostgres
   assert.match(String(tool("graph", "-")), /invoice/);
   tool("test", "-", "--every-failure");
 
-  const own = { DATABASE: db.url, HANDFAST_URL: node.url, PORT: new URL(free.url).port };
+  const own = { DATABASE: db.url, HANDFAST_SERVER: node.url, PORT: new URL(free.url).port };
   const app = spawn("node", [file], {
     env: { ...env, ...own },
     stdio: ["ignore", "pipe", "ignore"],
