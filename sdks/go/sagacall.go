@@ -97,6 +97,10 @@ func (f functions[In, Out, T]) readCall(received *ServiceCall, kind string) (*Sa
 		return nil, badInput("input", err)
 	}
 	input, nearNow, err := readInput[In](body.Input, kind == "do" && f.checksInput)
+	pauses := kind == "do" && f.pauses
+	if err != nil && pauses && !f.checksInput {
+		return nil, brokenType("input", err)
+	}
 	if err != nil {
 		return nil, badInput("input", err)
 	}
@@ -114,6 +118,9 @@ func (f functions[In, Out, T]) readCall(received *ServiceCall, kind string) (*Sa
 		if err == nil && kind == "do" && f.isStep && ref.checkFixed != nil {
 			nearNow, err = ref.checkFixed(text, call.outputs[ref])
 			ref.saga.warnOfDefaults(received.logger, ref.name, nearNow)
+		}
+		if err != nil && pauses && ref.isFunction && !errors.Is(err, errOmitted) {
+			return nil, brokenType(ref.name, err)
 		}
 		if err != nil {
 			return nil, badInput(ref.name, err)
@@ -143,6 +150,13 @@ func badInput(place string, err error) error {
 		return nil
 	}
 	return Refuse(object{"code": "bad_input", "detail": fmt.Sprintf("%s: %v", place, err)})
+}
+
+// brokenType is no refusal, which would cancel a run that a corrected program could finish.
+func brokenType(place string, err error) error {
+	const format = "`%s` does not fit its type, although an earlier function has accepted or " +
+		"returned it: correct the type or its validator: %v"
+	return mistake(format, place, err)
 }
 
 func isBadInput(refusalBody []byte) bool {

@@ -1,6 +1,7 @@
 package handfast
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -54,6 +55,7 @@ type reference struct {
 	saga               *declaration
 	name               string
 	isList, isDelivery bool
+	isFunction         bool
 	// isRead is set once an undo or a later function takes the output.
 	isRead bool
 	// decode returns a *Out, or for a list a *[]Out.
@@ -290,6 +292,8 @@ type functions[In, Out, T any] struct {
 	isStep   bool
 	// checksInput is set if no other function may have accepted the input before this one.
 	checksInput bool
+	// pauses is set for a step that waits for an operator when its retries are over.
+	pauses bool
 	// How long the context of an external function lasts.
 	within time.Duration
 }
@@ -308,6 +312,8 @@ func (f functions[In, Out, T]) addTo(
 	f.within = max(branch.Retry.Within, branch.UndoRetry.Within, functionWithin)
 	output := newOutput[In, Out](saga, branch)
 	f.output, f.isStep = output.ref, kind == Step
+	f.output.isFunction = true
+	f.pauses = f.isStep && cmp.Or(branch.OnExhausted, saga.config.OnExhausted) == "pause"
 	f.checksInput = branch.When != "aborted" && !saga.followsFunction(branch)
 	if f.undo != nil {
 		f.output.markRead()

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -48,6 +49,65 @@ func TestEachWaitEndsAtAPause(t *testing.T) {
 	must(0, hf.Cancel(t.Context(), name, ""))
 	_, err := hf.Run(t.Context(), handfast.Request{Branches: []branch{{OnExhausted: "pause"}}})
 	check(t, strings.Contains(fmt.Sprint(err), "only for the steps of a Saga"), err)
+}
+
+// brokenPart names the value that a deployment's new rule rejects.
+var brokenPart atomic.Value
+
+type ruledInput struct{ Breaks string }
+
+func (ruledInput) Validate() error { return errorIfBroken("input") }
+
+type ruledOutput string
+
+func (r *ruledOutput) UnmarshalText(text []byte) error {
+	*r = ruledOutput(text)
+	return errorIfBroken("output")
+}
+
+func errorIfBroken(part string) error {
+	if brokenPart.Load() == part {
+		return errors.New("a new rule")
+	}
+	return nil
+}
+
+func TestATypeThatADeploymentHasBrokenCancelsNoRunThatPauses(t *testing.T) {
+	type call = handfast.SagaCall[ruledInput]
+	for _, onExhausted := range []string{"", "abort"} {
+		name := rand.Text()
+		config := handfast.SagaConfig{Name: name, Version: 1, OnExhausted: "pause"}
+		saga := handfast.NewSaga[ruledInput](config)
+		first := handfast.WorkerStep(saga, branch{Name: "first", Retry: once},
+			func(context.Context, *call) (ruledOutput, error) { return "kept", nil }, nil)
+		handfast.WorkerStep(saga, branch{Name: "deploy"},
+			func(_ context.Context, c *call) (int, error) {
+				brokenPart.Store(c.Input.Breaks)
+				return 1, nil
+			}, nil)
+		handfast.WorkerStep(saga, branch{Name: "last", Retry: once, OnExhausted: onExhausted},
+			func(context.Context, *call) (int, error) { return 1, nil }, nil, first)
+		node.Worker(t, quietWorker, saga)
+		isRefused := func(err error) bool {
+			aborted, ok := errors.AsType[*handfast.AbortedError](err)
+			return ok && strings.Contains(string(aborted.Body), `"bad_input"`)
+		}
+
+		for _, part := range []string{"output", "input"} {
+			brokenPart.Store("")
+			_, err := saga.Run(t.Context(), hf, name+part, ruledInput{part})
+			if onExhausted == "abort" {
+				check(t, isRefused(err), part, err)
+				continue
+			}
+			paused, ok := errors.AsType[*handfast.PausedError](err)
+			check(t, ok && strings.Contains(paused.Exception, "a new rule"), part, err)
+			must(0, hf.Cancel(t.Context(), name+part, ""))
+		}
+		// No function has accepted this input, so the fault is the caller's.
+		_, err := hf.RunSaga(t.Context(), handfast.SagaRun{Name: name, Input: ruledInput{}})
+		check(t, isRefused(err), err)
+	}
 }
 
 func TestProbesFailWhileOverdueFunctionsHoldAllPlaces(t *testing.T) {

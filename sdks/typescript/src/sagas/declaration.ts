@@ -185,6 +185,13 @@ export class Declaration {
     });
   }
 
+  /** Whether the branch is a step that waits for an operator when its retries are over. */
+  pauses(name: string): boolean {
+    const [branch, { defaults }] = [this.#find(name), this.#wireSettings()];
+    const own = branch?.on_exhausted ?? defaults?.steps?.[name]?.on_exhausted;
+    return branch?.kind === "step" && (own ?? defaults?.on_exhausted) === "pause";
+  }
+
   /** The output of a step that has returned `undefined`, which may be `void` or a missing row. */
   outputForUndefined(name: string): object | null {
     const known = this.#outputsForNothing.get(name);

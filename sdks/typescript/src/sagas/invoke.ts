@@ -134,7 +134,7 @@ async function invoke(
   const result = await verdict(async () => {
     const { gid, attempt } = call;
     const trace = readTrace((field) => call[field]);
-    const values = await valuesOf(saga, served, body, kind);
+    const values = await valuesOf(saga, name, served, body, kind);
     const own = kind === "undo" && { output: unmarked(output) };
     const given = { ...values, gid, key: `${gid}/${call.branch}`, attempt, signal, ...own };
     signal.throwIfAborted();
@@ -175,9 +175,10 @@ async function awaitItems(returned: unknown): Promise<unknown> {
   return Array.isArray(value) ? Promise.all(value.map(awaitItems)) : value;
 }
 
-/** The body with its declared types. No retry would make it fit, so a mismatch is a refusal. */
+/** The body with its declared types. A mismatch is a refusal, unless the program is at fault. */
 async function valuesOf(
   saga: Declaration,
+  step: string,
   served: Served,
   body: CallBody,
   kind: FunctionKind,
@@ -192,8 +193,17 @@ async function valuesOf(
     if (value === null || !typed) return [name, value];
     return [name, await readOutput(typed, value, name, read)];
   };
+  const explainBrokenType = (error: unknown): never => {
+    const hasBeenAccepted = kind === "do" && !checksInput;
+    if (!(error instanceof SchemaMismatch && hasBeenAccepted && saga.pauses(step))) throw error;
+    // A refusal would cancel the run, although a corrected program could finish it.
+    const what = "the input does not fit its schema, although an earlier function has accepted it";
+    throw new UsageError(`${what}: correct the schema: ${error.message}`);
+  };
   try {
-    const input = await readInput(saga.settings.input, body.input, "input");
+    const input = await readInput(saga.settings.input, body.input, "input").catch(
+      explainBrokenType,
+    );
     return { ...body, input, outputs: Object.fromEntries(await Promise.all(needs.map(output))) };
   } catch (error) {
     if (!(error instanceof SchemaMismatch)) throw error;

@@ -41,6 +41,7 @@ final class Definition {
   private final Map<Object, Object> stepOptions = new LinkedHashMap<>();
   private final Set<Output<?>> readOutputs = new HashSet<>();
   private final Set<Output<?>> firstFunctions = new HashSet<>();
+  private final Set<Output<?>> pausingSteps = new HashSet<>();
   private final Map<Output<?>, String> outputsForNothing = new ConcurrentHashMap<>();
   private final Set<String> warnedSubjects = ConcurrentHashMap.newKeySet();
 
@@ -64,6 +65,10 @@ final class Definition {
           readOutputs.add(function);
         }
         functions.put(function.name, function);
+      }
+      Object onExhausted = fields.getOrDefault("on_exhausted", saga.defaults.get("on_exhausted"));
+      if ("step".equals(fields.get("kind")) && "pause".equals(onExhausted)) {
+        pausingSteps.add(branch);
       }
       if (fields.remove("on_exhausted") instanceof String choice) {
         stepOptions.put(fields.get("name"), Map.of("on_exhausted", choice));
@@ -143,6 +148,11 @@ final class Definition {
   /** Whether no other function may have accepted the input before this one. */
   boolean checksInput(Output<?> function) {
     return firstFunctions.contains(function);
+  }
+
+  /** Whether it is a step that waits for an operator when its retries are over. */
+  boolean pauses(Output<?> function) {
+    return pausingSteps.contains(function);
   }
 
   /** The JSON that a step of the type {@code Void} responds with. */

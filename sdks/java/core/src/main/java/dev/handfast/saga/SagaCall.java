@@ -20,7 +20,10 @@ import java.util.concurrent.Callable;
 import java.util.function.Function;
 import java.util.function.Supplier;
 
-/** What each function of a saga gets. A value that does not fit its type refuses the step. */
+/**
+ * What each function of a saga gets. A value that does not fit its type refuses the step. A step
+ * that pauses fails instead, if an earlier function has returned the value or accepted the input.
+ */
 public final class SagaCall<I> {
   final Definition definition;
   private final Cancellation cancellation;
@@ -50,7 +53,11 @@ public final class SagaCall<I> {
     this.codec = definition.codec();
     String text = new String(call.body(), UTF_8);
     this.body = refusingMisfit("body", () -> Objects.requireNonNull(JsonObject.parse(text)));
-    this.input = refusingMisfit("input", () -> readWholeInput(body.get("input")));
+    Supplier<I> read = () -> readWholeInput(body.get("input"));
+    this.input =
+        definition.checksInput(function)
+            ? refusingMisfit("input", read)
+            : readAfterFunction("input", read);
   }
 
   private I readWholeInput(Object tree) {
@@ -224,7 +231,23 @@ public final class SagaCall<I> {
       return refusingMisfit(
           name, () -> Defaults.readFixed(tree, read, values::treeOf, name, definition));
     }
-    return refusingMisfit(name, () -> read.apply(tree));
+    return readAfterFunction(name, () -> read.apply(tree));
+  }
+
+  /** A step that pauses does not refuse, because a corrected program could finish the run. */
+  private <T> T readAfterFunction(String place, Supplier<T> read) {
+    if (!call.kind().equals("do") || !definition.pauses(function)) {
+      return refusingMisfit(place, read);
+    }
+    try {
+      return read.get();
+    } catch (RuntimeException e) {
+      String message =
+          "`%s` does not fit its type, although an earlier function has accepted or returned it:"
+              + " correct the type or its validator: %s";
+      // Without a cause, in which a validator's Refused would still count as a refusal.
+      throw new IllegalStateException(message.formatted(place, e.getMessage()));
+    }
   }
 
   @SuppressWarnings("unchecked") // The wrapper of a primitive class is its type argument.

@@ -5,12 +5,14 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import dev.handfast.AbortedException;
 import dev.handfast.Branch;
 import dev.handfast.OnExhausted;
 import dev.handfast.PausedException;
 import dev.handfast.ReleaseLocks;
 import dev.handfast.Request;
 import dev.handfast.Retry;
+import dev.handfast.SagaRun;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.saga.Run;
 import dev.handfast.saga.Saga;
@@ -30,7 +32,9 @@ import java.util.Map;
 import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.EnumSource;
 import org.junit.jupiter.params.provider.MethodSource;
 
 /** Functions that keep failing, hang, or lose their connections. */
@@ -59,6 +63,48 @@ class SickWorkerTest extends WorkerTestBase {
     Run run = submit();
     assertHas(assertThrows(PausedException.class, run::await), "tx retry " + name);
     run.cancel();
+  }
+
+  record Ruled(String part) {
+    /** The part that a deployment's new rule rejects. */
+    static volatile String broken;
+
+    Ruled {
+      if (part.equals(broken)) {
+        throw new IllegalArgumentException("a new rule");
+      }
+    }
+  }
+
+  @ParameterizedTest
+  @EnumSource
+  void aTypeThatADeploymentHasBrokenCancelsNoRunThatPauses(OnExhausted ofLastStep) {
+    Saga<Ruled> ruled = Saga.of(name, 1, Ruled.class).onExhausted(OnExhausted.PAUSE);
+    var first =
+        ruled
+            .external("first", Ruled.class, call -> new Ruled("output"))
+            .with(WorkerTestBase::once);
+    ruled.external("deploy", call -> Ruled.broken = call.gid().substring(name.length()));
+    var last = ruled.external("last", call -> call.output(first)).with(WorkerTestBase::once);
+    last.needs(first);
+    if (ofLastStep == OnExhausted.ABORT) {
+      last.onExhausted(ofLastStep);
+    }
+    node.worker(ruled);
+    SagaRun run = SagaRun.of(name).input(Map.of("part", "input"));
+    for (String part : List.of("output", "input")) {
+      Ruled.broken = null;
+      Executable start = () -> hf.runSaga(run.gid(name + part));
+      if (ofLastStep == OnExhausted.ABORT) {
+        assertHas(assertThrows(AbortedException.class, start), "bad_input");
+      } else {
+        String exception = assertThrows(PausedException.class, start).exception();
+        assertTrue(exception.contains("a new rule"), exception);
+        Run.of(hf, name + part).cancel();
+      }
+    }
+    // No function has accepted this input, so the fault is the caller's.
+    assertHas(assertThrows(AbortedException.class, () -> hf.runSaga(run.gid(name))), "bad_input");
   }
 
   @Test
