@@ -11,6 +11,7 @@ import dev.handfast.internal.Sha256;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.service.Database;
+import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLTransientConnectionException;
 import java.util.ArrayList;
@@ -22,6 +23,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.TreeMap;
 import java.util.concurrent.atomic.AtomicBoolean;
+import javax.sql.DataSource;
 
 /**
  * Handles each event once, behind the barrier. The emitted events are the barrier's stored answer,
@@ -32,10 +34,12 @@ final class Inbox implements GroupWorker.Handler {
   private static final int EVENTS_MAX = 64;
   private static final int BYTES_MAX = 60_000;
   private static final int NAME_BYTES_MAX = 256;
+  private static final int PROBE_SECONDS = 5;
   private static final List<String> EMITTED_FIELDS = List.of("stream", "type", "data");
 
   private final EventStore store;
   private final String name;
+  private final DataSource dataSource;
   private final Barrier barrier;
   private final GroupWorker.Reaction reaction;
 
@@ -55,7 +59,8 @@ final class Inbox implements GroupWorker.Handler {
     }
     this.store = new EventStore(client);
     this.name = name;
-    this.barrier = new Barrier(database.dataSource(), client.codec());
+    this.dataSource = database.dataSource();
+    this.barrier = new Barrier(dataSource, client.codec());
     this.reaction = Objects.requireNonNull(reaction, "reaction");
   }
 
@@ -82,7 +87,8 @@ final class Inbox implements GroupWorker.Handler {
     try {
       stored = barrier.runOnce(gid, name, work);
     } catch (SQLException e) {
-      throw !hasBegun.get() && isOfConnection(e) ? new DatabaseAwayException(e) : e;
+      boolean isAway = !hasBegun.get() && (isOfConnection(e) || !databaseResponds());
+      throw isAway ? new DatabaseAwayException(e) : e;
     }
     append(gid, (List<?>) Json.parse(new String(stored, UTF_8)), cause);
   }
@@ -91,6 +97,15 @@ final class Inbox implements GroupWorker.Handler {
   private static boolean isOfConnection(SQLException failure) {
     return failure instanceof SQLTransientConnectionException
         || String.valueOf(failure.getSQLState()).matches("08...|57P0[1-3]|53300");
+  }
+
+  /** Some pools, such as Druid, report an outage with neither a standard type nor a SQLSTATE. */
+  private boolean databaseResponds() {
+    try (Connection connection = dataSource.getConnection()) {
+      return connection.isValid(PROBE_SECONDS);
+    } catch (SQLException e) {
+      return false;
+    }
   }
 
   /** The order is that of the other SDKs' rows. */

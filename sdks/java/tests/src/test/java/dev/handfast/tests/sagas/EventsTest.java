@@ -285,11 +285,12 @@ class EventsTest {
   @Test
   void aDatabaseThatIsDownUsesUpNoAttemptAndTheRowIsThatOfOtherSdks() throws Exception {
     TestDatabase database = Stage.postgres();
-    AtomicInteger failuresLeft = new AtomicInteger(2);
+    AtomicInteger failuresLeft = new AtomicInteger(3);
     InvocationHandler flaky =
         (self, method, arguments) -> {
           if (method.getName().equals("getConnection") && failuresLeft.getAndDecrement() > 0) {
-            throw new SQLException("Connection refused", "08001");
+            // A pool such as Druid gives no SQLSTATE.
+            throw new SQLException("no connection", failuresLeft.get() == 2 ? "08001" : null);
           }
           return method.invoke(database.pool(), arguments);
         };
