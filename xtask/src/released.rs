@@ -19,8 +19,9 @@ use crate::{Result, process::output, repo, test::plan::Filter};
 use corrections::Corrections;
 
 /// The commit of the last release. After a change, renew the listings with
-/// `HANDFAST_BLESS=1 cargo xtask released names`, and empty `released/corrections.txt`.
-const RELEASE: &str = "1a336eb";
+/// `HANDFAST_BLESS=1 cargo xtask released names`, and empty `released/corrections.txt` and
+/// `released/tests.patch`.
+const RELEASE: &str = "0d7e1a0";
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Part {
