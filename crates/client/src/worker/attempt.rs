@@ -113,6 +113,22 @@ impl Attempt {
         Failure::named("ChangedInput", &message)
     }
 
+    /// The result of a call that needs the output `json` of `branch`, which does not fit its type.
+    pub(super) fn unreadable_output(&self, branch: &str, json: &str, why: &str) -> Failure {
+        let pauses = !self.is_undo() && self.saga.pauses(self.branch_index);
+        let is_of_function = self.saga.functions().any(|(it, _)| it.name == branch);
+        if !pauses || !is_of_function || values::is_omitted(json) {
+            return Failure::bad_input(branch, why);
+        }
+        // A refusal would cancel a run that a corrected program could finish.
+        let message = format!(
+            "this worker cannot read the output that the step `{branch}` of {} has returned: \
+             {why}; keep the old type for this version, and give the new type a new version",
+            self.saga.label()
+        );
+        Failure::named("ChangedOutput", &message)
+    }
+
     pub(super) fn write_output<O: Data>(&self, output: &O) -> Result<String, serde_json::Error> {
         let json = serde_json::to_string(output)?;
         if let Err(why) = values::read::<O>(&json) {

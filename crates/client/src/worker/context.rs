@@ -83,8 +83,8 @@ impl Arguments {
         let read = values::read::<Self>(&attempt.call.body);
         let arguments = read.map_err(|why| Failure::bad_input("the call's body", &why))?;
         for need in &attempt.functions().needs {
-            let checked = (need.check)(arguments.output_of(need.name));
-            checked.map_err(|why| Failure::bad_input(need.name, &why))?;
+            let json = arguments.output_of(need.name);
+            (need.check)(json).map_err(|why| attempt.unreadable_output(need.name, json, &why))?;
         }
         Ok(arguments)
     }

@@ -106,6 +106,15 @@ impl Declaration {
         is_step(&self.branches[at].branch) && follows_function
     }
 
+    /// Whether the branch at this index is a step that waits for an operator when its retries are
+    /// over.
+    pub fn pauses(&self, at: usize) -> bool {
+        let DeclaredBranch { branch, functions } = &self.branches[at];
+        let of_step = functions.as_ref().and_then(|it| it.on_exhausted);
+        let of_saga = self.settings.defaults.as_ref().and_then(|it| it.on_exhausted);
+        branch.kind == Some(BranchKind::Step) && of_step.or(of_saga) == Some(OnExhausted::Pause)
+    }
+
     pub fn add(&mut self, branch: Branch, act: Function, install_barrier: Option<InstallBarrier>) {
         let functions = StepFunctions {
             act,

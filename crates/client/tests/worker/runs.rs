@@ -267,6 +267,38 @@ async fn a_step_that_has_committed_by_itself_and_failed_is_not_repeated() {
     assert!(hf.abort(&paused.gid, "the test is over").await.unwrap().is_aborted());
 }
 
+/// It is written as a number, and read as text.
+#[derive(Serialize, Deserialize)]
+struct ChangedType(#[serde(serialize_with = "write_number")] String);
+
+fn write_number<S: serde::Serializer>(_: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_u8(7)
+}
+
+#[tokio::test]
+async fn an_output_whose_type_has_changed_cancels_no_run_that_pauses() {
+    let Some(hf) = node() else { return };
+    for on_exhausted in [OnExhausted::Pause, OnExhausted::Abort] {
+        let mut saga = Saga::<Order>::new(&name(), 1).on_exhausted(OnExhausted::Pause);
+        let price = saga.external("price", async |_| Ok(ChangedType(String::new()))).output();
+        saga.external("charge", async |_| Ok(()))
+            .needs(price)
+            .retry(ONCE)
+            .on_exhausted(on_exhausted);
+        let worker = hf.worker().saga(&saga).start().await.unwrap();
+        let outcome = saga.run(&hf, None, &order()).await.unwrap();
+        worker.stop().await.unwrap();
+
+        if on_exhausted == OnExhausted::Abort {
+            assert!(format!("{outcome:?}").contains("bad_input"), "{outcome:?}");
+            continue;
+        }
+        let Outcome::Unknown(paused) = outcome else { panic!("{outcome:?}") };
+        assert!(paused.why.contains("output that the step `price`"), "{}", paused.why);
+        assert!(hf.abort(&paused.gid, "the test is over").await.unwrap().is_aborted());
+    }
+}
+
 #[tokio::test]
 async fn a_step_over_tokio_postgres_is_undone_with_its_output() {
     let url = server("HANDFAST_TEST_POSTGRES", "workers", "tokio-postgres");
