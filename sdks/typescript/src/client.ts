@@ -41,6 +41,7 @@ import {
 import { testMode } from "./blocks/test-mode.js";
 import {
   type CalledTransaction,
+  type StartsSagas,
   type Transaction,
   type TransactionOptions,
   runTransaction,
@@ -115,7 +116,7 @@ export class Handfast {
    */
   transaction<T>(
     gid: string | undefined,
-    block: (tx: Transaction) => T | Promise<T>,
+    block: (tx: Transaction & StartsSagas) => T | Promise<T>,
     options: TransactionOptions = {},
   ): Promise<Finished<T>> {
     return runTransaction(this.transport, gid, block, options);
@@ -127,7 +128,7 @@ export class Handfast {
    */
   async retry<T>(
     gid: string,
-    block: (tx: Transaction) => T | Promise<T>,
+    block: (tx: Transaction & StartsSagas) => T | Promise<T>,
     options: RetryOptions = {},
   ): Promise<Finished<T>> {
     warnOfUnknownOptions("retry", options);
@@ -142,7 +143,7 @@ export class Handfast {
    */
   async join<T>(
     headers: AnyHeaders,
-    block: (tx: CalledTransaction) => T | Promise<T>,
+    block: (tx: CalledTransaction & StartsSagas) => T | Promise<T>,
     options: RunOptions = {},
   ): Promise<Prepared<T>> {
     return runCalled(this.transport, headers, block, options);
@@ -170,20 +171,20 @@ export class Handfast {
     gid: string | undefined,
     pool: P,
     options: OutboxOptions,
-    work: (db: ConnectionOf<P>, outbox: Outbox) => T | Promise<T>,
+    work: (db: ConnectionOf<P>, outbox: Outbox & StartsSagas) => T | Promise<T>,
   ): Promise<Finished<T>>;
   /** The same with an ORM. `db` is what `join` of a transaction returns for it. */
   outbox<P extends Joinable, T>(
     gid: string | undefined,
     orm: P,
     options: OutboxOptions,
-    work: (db: Joined<P>, outbox: Outbox) => T | Promise<T>,
+    work: (db: Joined<P>, outbox: Outbox & StartsSagas) => T | Promise<T>,
   ): Promise<Finished<T>>;
   async outbox<P extends Joinable, T>(
     gid: string | undefined,
     pool: P,
     options: OutboxOptions,
-    work: (db: Joined<P>, outbox: Outbox) => T | Promise<T>,
+    work: (db: Joined<P>, outbox: Outbox & StartsSagas) => T | Promise<T>,
   ): Promise<Finished<T>> {
     warnOfUnknownOptions("outbox", options);
     const run = testMode.recorder ? recordOutbox : runOutbox;

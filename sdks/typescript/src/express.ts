@@ -15,7 +15,7 @@ import { incoming, pathOf } from "./node/request.js";
 import { Outgoing } from "./node/response.js";
 import { replaceMethod } from "./session/drivers/driver.js";
 import { makeSteps, type StepOptions, type Steps } from "./handlers/steps.js";
-import type { CalledTransaction } from "./blocks/transaction.js";
+import type { CalledTransaction, StartsSagas } from "./blocks/transaction.js";
 
 export { LATER, Refusal } from "./handlers/answers.js";
 export { runOf } from "./keys/keys.js";
@@ -77,11 +77,11 @@ export function errorHandler(): (error: unknown, ...rest: Parameters<Handler>) =
  */
 export function joining<R extends IncomingMessage, S extends ServerResponse>(
   hf: Handfast,
-  handler: (tx: CalledTransaction, request: R, response: S) => unknown,
+  handler: (tx: CalledTransaction & StartsSagas, request: R, response: S) => unknown,
 ): (request: R, response: S, next: (error?: unknown) => void) => void {
   return (request, response, next) => {
     const outgoing = new Outgoing(response);
-    const work = async (tx: CalledTransaction): Promise<Response> => {
+    const work = async (tx: CalledTransaction & StartsSagas): Promise<Response> => {
       keepBodyListenersInBlock(request);
       const runEndListeners = collectEndListeners(response);
       const written = outgoing

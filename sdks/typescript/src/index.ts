@@ -31,7 +31,12 @@ export type { Joinable, Joined } from "./session/joinable.js";
 export { enforceNestedLocks, outsideTransaction } from "./session/scope.js";
 export type { Branch, DefinitionOptions, Templated, TransactionRequest } from "./fields/strings.js";
 export { escapeTemplate, type Template, template, type TemplateValue } from "./fields/template.js";
-export type { CalledTransaction, Transaction, TransactionOptions } from "./blocks/transaction.js";
+export type {
+  CalledTransaction,
+  StartsSagas,
+  Transaction,
+  TransactionOptions,
+} from "./blocks/transaction.js";
 export type { CallOptions, ClientOptions, Trace, Transport } from "./link/transport.js";
 export type { RetryOptions } from "./blocks/tries.js";
 export type { Started } from "./client/waiting.js";

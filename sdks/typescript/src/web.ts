@@ -7,7 +7,7 @@ import { BadBody, type Incoming } from "./handlers/incoming.js";
 import { buffered, respondJoined } from "./joining/join.js";
 import { type KeyOptions, Keys } from "./keys/keys.js";
 import { makeSteps, type StepOptions, type Steps } from "./handlers/steps.js";
-import type { CalledTransaction } from "./blocks/transaction.js";
+import type { CalledTransaction, StartsSagas } from "./blocks/transaction.js";
 
 export { LATER, Refusal } from "./handlers/answers.js";
 export { errorResponse } from "./handlers/error-response.js";
@@ -43,7 +43,11 @@ export function idempotency<R extends Request, Rest extends unknown[]>(
  */
 export function joining<R extends Request, Rest extends unknown[]>(
   hf: Handfast,
-  handler: (tx: CalledTransaction, request: R, ...rest: Rest) => Response | Promise<Response>,
+  handler: (
+    tx: CalledTransaction & StartsSagas,
+    request: R,
+    ...rest: Rest
+  ) => Response | Promise<Response>,
 ): (request: R, ...rest: Rest) => Promise<Response> {
   return (request, ...rest) =>
     respondJoined(hf.transport, request, async (tx) =>

@@ -4,7 +4,13 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { z } from "zod";
 
-import { Handfast, type Transaction, localTransaction, saga } from "../src/index.js";
+import {
+  Handfast,
+  type StartsSagas,
+  type Transaction,
+  localTransaction,
+  saga,
+} from "../src/index.js";
 import { recording } from "../src/testing.js";
 import { DATABASES, number } from "./service/support.js";
 import { serve } from "./support/http.js";
@@ -22,7 +28,7 @@ for (const { name, needs, open } of DATABASES) {
     await using db = await open();
     await db.rows("CREATE TABLE item (id int)");
     const sum = () => number(db, "SELECT coalesce(sum(id), 0) FROM item");
-    const write = async (tx: Transaction) => {
+    const write = async (tx: Transaction & StartsSagas) => {
       await tx.join("db", db.pool);
       await db.rows("INSERT INTO item VALUES (1)");
       await tx.deliver("tell", "mailer", { message: { type: "Booked", data } });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";
 
-import { type Transaction, barrier, outsideTransaction, saga, template } from "../src/index.js";
+import { type StartsSagas, barrier, outsideTransaction, saga, template } from "../src/index.js";
 import { type TestNode, startNode } from "../src/testing.js";
 import { steps } from "../src/web.js";
 import { listener } from "./service/support.js";
@@ -56,7 +56,7 @@ describe("a start with the commit", needsPostgres, () => {
   });
 
   test("is dropped with its block or savepoint", async () => {
-    const failing = async (tx: Transaction) => {
+    const failing = async (tx: StartsSagas) => {
       await tx.startSaga(booking, { gid: "dropped", input });
       throw new Error("no seat");
     };
@@ -112,7 +112,7 @@ describe("a start with the commit", needsPostgres, () => {
       [booking, { input }, /needs a `gid`/],
       [booking, { gid: "g", input, wait: "none" }, /has no `wait`/],
     ] as const) {
-      const block = (tx: Transaction) => tx.startSaga(target as never, run as never).catch(String);
+      const block = (tx: StartsSagas) => tx.startSaga(target as never, run as never).catch(String);
       await assert.rejects(node.client.transaction(undefined, block), expected);
     }
   });

@@ -11,7 +11,7 @@ import { Block } from "../session/block.js";
 import { Borrowed } from "../session/borrowed.js";
 import { type JoinTarget, type Joinable, type Joined, targetOf } from "../session/joinable.js";
 import type { Branch, TransactionRequest } from "../fields/strings.js";
-import { type Transaction, runTransaction } from "./transaction.js";
+import { type StartsSagas, type Transaction, runTransaction } from "./transaction.js";
 import type { Transport } from "../link/transport.js";
 
 /** The settings of an outbox. */
@@ -29,7 +29,7 @@ export interface OutboxOptions extends RunOptions {
 }
 
 /** What the work of an outbox adds further messages with, as in a transaction's block. */
-export type Outbox = Pick<Transaction, "gid" | "deliver" | "startSaga">;
+export type Outbox = Pick<Transaction, "gid" | "deliver">;
 
 /** How far the local transaction came. */
 interface Progress<T> {
@@ -92,7 +92,7 @@ export async function runOutbox<P extends Joinable, T>(
   gid: string | undefined,
   source: P,
   options: OutboxOptions,
-  work: (db: Joined<P>, outbox: Outbox) => T | Promise<T>,
+  work: (db: Joined<P>, outbox: Outbox & StartsSagas) => T | Promise<T>,
 ): Promise<Finished<T>> {
   const target = await targetOf(source);
   const { ask, input, labels, deadlineMs } = options;
@@ -104,7 +104,7 @@ export async function runOutbox<P extends Joinable, T>(
   const progress: Progress<T> = {};
   const block = new Block();
   const additions = new Additions(open, block, transport.strings);
-  const outbox: Outbox = {
+  const outbox: Outbox & StartsSagas = {
     gid: open.gid,
     deliver: (name, resource, delivery) =>
       additions.add({ ...delivery, name, resource, kind: "deliver" }) as Promise<void>,
@@ -150,7 +150,7 @@ export async function runOutbox<P extends Joinable, T>(
 
 /** In the test mode, an outbox is a block with one session, and needs no mark. */
 export const recordOutbox: typeof runOutbox = (transport, gid, source, options, work) => {
-  const block = async (tx: Transaction) => {
+  const block = async (tx: Transaction & StartsSagas) => {
     for (const branch of options.deliver ?? []) await tx.add({ ...branch, kind: "deliver" });
     return work(await tx.join("outbox", source), tx);
   };

@@ -7,7 +7,7 @@ import type { Member } from "./member.js";
 import { Block, type Ending } from "../session/block.js";
 import { type JoinTarget, targetOf } from "../session/joinable.js";
 import { Session } from "../session/session.js";
-import type { CalledTransaction } from "./transaction.js";
+import type { CalledTransaction, StartsSagas } from "./transaction.js";
 import type * as wire from "../wire.js";
 
 /** It must end with {@link end}. */
@@ -40,7 +40,7 @@ export class Run {
   }
 
   /** The methods that every block has. */
-  calledTransaction(): CalledTransaction {
+  calledTransaction(): CalledTransaction & StartsSagas {
     const calls = () => (this.#calls ??= new Calls(this.member, this.additions));
     return {
       gid: this.member.gid,

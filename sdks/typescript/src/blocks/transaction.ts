@@ -116,17 +116,6 @@ export interface Transaction {
     resource: string,
     delivery: Fields<"do", Delivery | Local> | Fields<"message", Delivery>,
   ): Promise<void>;
-  /**
-   * Starts a run of a stored saga shortly after the commit, and not after an abort. Its strings are
-   * always text. The branch is named `start-1` and so on, unless `fields` has a name.
-   */
-  startSaga<S>(
-    saga: AnySaga<S>,
-    run: SagaStart<Accepted<S>>,
-    fields?: StartFields & { name?: string },
-  ): Promise<void>;
-  /** The same by the saga's name. */
-  startSaga(name: string, run: SagaStart, fields?: StartFields & { name?: string }): Promise<void>;
   /** Adds events that are appended to the node's event store with the commit. */
   events(name: string, append: Fields<"events", "expect" | "checks" | "fence">): Promise<void>;
   /** Adds any branch. Returns the output if it is a step. */
@@ -148,8 +137,23 @@ export interface Transaction {
 /** What a called service can do in its caller's transaction. */
 export type CalledTransaction = Pick<
   Transaction,
-  "gid" | "join" | "deliver" | "startSaga" | "headers" | "joined"
+  "gid" | "join" | "deliver" | "headers" | "joined"
 >;
+
+/** What the `tx` of each block, and an outbox, can do besides: start a saga with the commit. */
+export interface StartsSagas {
+  /**
+   * Starts a run of a stored saga shortly after the commit, and not after an abort. Its strings are
+   * always text. The branch is named `start-1` and so on, unless `fields` has a name.
+   */
+  startSaga<S>(
+    saga: AnySaga<S>,
+    run: SagaStart<Accepted<S>>,
+    fields?: StartFields & { name?: string },
+  ): Promise<void>;
+  /** The same by the saga's name. */
+  startSaga(name: string, run: SagaStart, fields?: StartFields & { name?: string }): Promise<void>;
+}
 
 /** One run of a block under one gid. */
 export class Attempt {
@@ -187,7 +191,7 @@ export class Attempt {
   }
 
   /** Returns only if the transaction has committed. */
-  async run<T>(block: (tx: Transaction) => T | Promise<T>): Promise<Finished<T>> {
+  async run<T>(block: (tx: Transaction & StartsSagas) => T | Promise<T>): Promise<Finished<T>> {
     const earlier = this.open instanceof Leased ? undefined : await this.open.begin();
     if (earlier) return earlier;
     const run = new Run(this.open, new Map(Object.entries(this.#sessions)));
@@ -207,7 +211,7 @@ export class Attempt {
 export async function runTransaction<T>(
   transport: Transport,
   gid: string | undefined,
-  block: (tx: Transaction) => T | Promise<T>,
+  block: (tx: Transaction & StartsSagas) => T | Promise<T>,
   options: TransactionOptions,
 ): Promise<Finished<T>> {
   if (typeof block !== "function") {
@@ -242,7 +246,7 @@ function isList(sessions: TransactionOptions["sessions"]): sessions is readonly 
   return Array.isArray(sessions);
 }
 
-function transactionOf(run: Run): Transaction {
+function transactionOf(run: Run): Transaction & StartsSagas {
   const add = (branch: Branch) => run.additions.add(branch);
   const put = (branch: Branch) => add(branch) as Promise<void>;
   // Spreading it would take longer than all the rest.

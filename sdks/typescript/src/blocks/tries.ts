@@ -4,7 +4,12 @@ import { createHash } from "node:crypto";
 
 import { Backoff } from "../link/backoff.js";
 import type { Finished } from "../client/outcome.js";
-import { Attempt, type Transaction, type TransactionOptions } from "./transaction.js";
+import {
+  Attempt,
+  type StartsSagas,
+  type Transaction,
+  type TransactionOptions,
+} from "./transaction.js";
 import type { Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 
@@ -46,7 +51,7 @@ async function latestTry(transport: Transport, gid: string, number: number): Pro
 export async function runTries<T>(
   transport: Transport,
   gid: string,
-  block: (tx: Transaction) => T | Promise<T>,
+  block: (tx: Transaction & StartsSagas) => T | Promise<T>,
   { attempts = 5, ...options }: RetryOptions,
 ): Promise<Finished<T>> {
   if (typeof gid !== "string") throw new TypeError("`retry` needs a gid, such as an order's id");

@@ -4,7 +4,7 @@ import { problem } from "../handlers/incoming.js";
 import { warn } from "../log.js";
 import type { RunOptions } from "../request.js";
 import { Run } from "../blocks/run.js";
-import type { CalledTransaction } from "../blocks/transaction.js";
+import type { CalledTransaction, StartsSagas } from "../blocks/transaction.js";
 import type { Transport } from "../link/transport.js";
 import { Callee, JoinRefused, checkMethod } from "./callee.js";
 import { isRefusal } from "./calls.js";
@@ -21,7 +21,7 @@ export interface Prepared<T> {
 export async function runCalled<T>(
   transport: Transport,
   headers: AnyHeaders,
-  block: (tx: CalledTransaction) => T | Promise<T>,
+  block: (tx: CalledTransaction & StartsSagas) => T | Promise<T>,
   options: RunOptions,
   onUntouched?: () => void,
 ): Promise<Prepared<T>> {
@@ -65,11 +65,11 @@ export async function buffered(response: Response): Promise<Response> {
 export async function respondJoined(
   transport: Transport,
   { method, headers }: { method?: string | undefined; headers: AnyHeaders },
-  work: (tx: CalledTransaction) => Promise<Response>,
+  work: (tx: CalledTransaction & StartsSagas) => Promise<Response>,
   onUntouched?: () => void,
 ): Promise<Response> {
   let [refused, isUntouched]: [Response | undefined, boolean] = [undefined, false];
-  const block = async (tx: CalledTransaction): Promise<Response> => {
+  const block = async (tx: CalledTransaction & StartsSagas): Promise<Response> => {
     const response = await work(tx);
     // The handler may pass on the response of a call of its own.
     response.headers.delete(JOINED);
