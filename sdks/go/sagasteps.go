@@ -208,7 +208,8 @@ func TransactionStep[In, Out, T any](
 
 // ExternalStep adds a step with any other effect, such as a charge. It runs at least once, always
 // with the same Key; the database only keeps its row of the barrier, and no connection is held.
-// Its context outlasts the node's call: it ends after 15 minutes, or a longer Within of the branch.
+// Its context outlasts the node's call: it ends after 15 minutes, or after the branch's
+// Retry.Within or UndoRetry.Within if one of them is longer.
 //
 // Its undo runs whenever it may have begun, also after a refusal. If no attempt has returned an
 // output, that is nil: the undo must then look for the effect by the Key, and accept that there is
