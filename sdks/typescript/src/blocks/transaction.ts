@@ -142,17 +142,19 @@ export type CalledTransaction = Pick<
 
 /** What the `tx` of each block, and an outbox, can do besides: start a saga with the commit. */
 export interface StartsSagas {
-  /**
-   * Starts a run of a stored saga shortly after the commit, and not after an abort. Its strings are
-   * always text. The branch is named `start-1` and so on, unless `fields` has a name.
-   */
-  startSaga<S>(
-    saga: AnySaga<S>,
-    run: SagaStart<Accepted<S>>,
-    fields?: StartFields & { name?: string },
-  ): Promise<void>;
-  /** The same by the saga's name. */
-  startSaga(name: string, run: SagaStart, fields?: StartFields & { name?: string }): Promise<void>;
+  startSaga: {
+    /**
+     * Starts a run of a stored saga shortly after the commit, and not after an abort. Its strings
+     * are always text. The branch is named `start-1` and so on, unless `fields` has a name.
+     */
+    <S>(
+      saga: AnySaga<S>,
+      run: SagaStart<Accepted<S>>,
+      fields?: StartFields & { name?: string },
+    ): Promise<void>;
+    /** The same by the saga's name. */
+    (name: string, run: SagaStart, fields?: StartFields & { name?: string }): Promise<void>;
+  };
 }
 
 /** One run of a block under one gid. */
