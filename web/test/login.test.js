@@ -42,7 +42,7 @@ it("the token is in no address and no storage of scripts", { role: null }, async
 
   await page.reload();
   await tab.sees("stocktaking");
-  await page.getByRole("button", { name: "Log out" }).click();
+  await tab.logOut();
   await page.getByRole("button", { name: "Log in" }).waitFor();
   assert.deepEqual(await page.context().cookies(), []);
   assert.doesNotMatch(await page.content(), /stocktaking/);

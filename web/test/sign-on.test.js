@@ -81,7 +81,7 @@ it("a person signs in, and the trail names them", { role: null, prefix: "/ops" }
   const { entries } = await stage.api("GET /v1/audit?by=ada@example.com");
   assert.equal(entries[0].target, "order-2001");
 
-  await page.getByRole("button", { name: "Log out" }).click();
+  await tab.logOut();
   await page.getByRole("button", { name: "Sign in with single sign-on" }).waitFor();
   assert.deepEqual(await page.context().cookies(), []);
 });

@@ -102,6 +102,13 @@ class Tab {
   /** Takes the faults so far. */
   faults = () => this.#faults.splice(0).filter((one) => !this.#allowed.some((ok) => ok.test(one)));
 
+  /** The page polls until the node has answered the logout, so the node may refuse a last poll. */
+  logOut = async () => {
+    await this.check();
+    this.allow(/status of 401/);
+    await this.page.getByRole("button", { name: "Log out" }).click();
+  };
+
   /** Goes to a route, such as `/transactions?state=stuck`, and waits for its data. */
   open = async (route = "/") => {
     await this.page.goto(`${this.url}/#${route.replace(/^#/, "")}`);
