@@ -82,6 +82,7 @@ async fn fewer_connections_than_allowed_are_shared() {
     let Some(bed) = bed("fewer_connections_than_allowed_are_shared").await else { return };
     let mut settings = bed.settings();
     settings.connections_max = 32;
+    settings.connect_timeout = AMPLE;
     let user = user(&bed, &mut settings, "WITH MAX_USER_CONNECTIONS 3").await;
     let db = &handfast_participants::open(settings).unwrap();
     let bed = &bed;
