@@ -42,6 +42,8 @@ use crate::{
 
 /// Most time for a connection to leave the server after it was closed or killed.
 const CLOSING: Duration = Duration::from_secs(2);
+/// The same for a node's connection that has already given up its name lock.
+const NODE_CLOSING: Duration = Duration::from_millis(500);
 /// Wait between two looks at whether it has left.
 const CLOSING_PAUSE: Duration = Duration::from_millis(2);
 
@@ -261,20 +263,41 @@ pub(super) async fn preparer(
     })
 }
 
-/// Makes sure that no application's connection has the branch any more; false if one does.
+/// Makes sure that no other connection has the branch any more; false if an application's does.
 pub(super) async fn part(
     session: &mut Session,
     marker: &Marker,
     branch: &BranchId,
 ) -> Result<bool, Stopped> {
-    let begun = begun(session, marker, branch).await?;
-    let Some(connection) = begun.and_then(|begun| begun.connection) else { return Ok(true) };
+    let Some(begun) = begun(session, marker, branch).await? else { return Ok(true) };
+    let Some(connection) = begun.connection else {
+        let_closing_connections_leave(session).await?;
+        return Ok(true);
+    };
     if !has_left(session, connection, HANDING_OVER).await? {
         xa::kill(session, connection).await?;
     }
     let has_left = has_left(session, connection, CLOSING).await?;
     sleep(HANDING_OVER).await;
     Ok(has_left)
+}
+
+/// A node's branch does not name its connection, and a busy server can take long from the release
+/// of the name lock to the hand-over. So this waits for every closing connection of the nodes'
+/// user. One that stays is rolling other work back, because the branch's own has little left to do.
+async fn let_closing_connections_leave(session: &mut Session) -> Result<(), Stopped> {
+    let look = "SELECT id FROM information_schema.processlist \
+                WHERE command IN ('Killed', 'Busy') AND user = SUBSTRING_INDEX(USER(), '@', 1)";
+    let sets = session.batch(look).await?;
+    let closing: Vec<u64> = sets.iter().flatten().filter_map(|row| row.get_opt(0)?.ok()).collect();
+    let end = Instant::now() + NODE_CLOSING;
+    for connection in &closing {
+        has_left(session, *connection, end.saturating_duration_since(Instant::now())).await?;
+    }
+    if !closing.is_empty() {
+        sleep(HANDING_OVER).await;
+    }
+    Ok(())
 }
 
 /// Without the right `PROCESS`, the connections of other users seem to have left.

@@ -12,8 +12,8 @@
 //! lives, others are told that there is no such branch. And in the moment in which it goes, they
 //! may be told that the branch was committed although it was not: the server forgets its name,
 //! the engine keeps it and its locks, and after the next restart it is prepared again (seen on
-//! 10.11.19, in one of a hundred tries). So nothing is sent before the name lock says that the
-//! session has gone, and the mark is looked at afterwards.
+//! 10.11.19, in one of a hundred tries). So nothing is sent before the name lock and the list
+//! of connections say that the session has gone, and the mark is looked at afterwards.
 
 use handfast_core::id::BranchId;
 use mysql_async::{Error, Row, Value, prelude::FromValue};
