@@ -57,7 +57,7 @@ struct Args {
     /// The binary to measure.
     #[arg(long)]
     binary: PathBuf,
-    /// An earlier binary, with which `isolation` and `cluster/steady` compare this one.
+    /// An earlier binary, with which `isolation`, `cluster/sagas` and `cluster/steady` compare.
     #[arg(long)]
     earlier: Option<PathBuf>,
     /// The audits of each kind in `isolation`.

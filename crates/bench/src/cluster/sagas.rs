@@ -1,5 +1,7 @@
-//! Sagas of two steps, compared with dtmrs over the same primary and standby, and with a node on a
-//! data directory.
+//! Sagas of two steps, compared with dtmrs over the same primary and standby, with a node on a data
+//! directory, and with an earlier program.
+
+use std::path::Path;
 
 use handfast_client::wire::NodeRole;
 
@@ -15,9 +17,14 @@ pub async fn run(args: &Args, store: &Store) -> Result<Vec<Line>> {
         eprintln!("NOT MEASURED: dtmrs, PostgreSQL: dtmrs is not installed");
     }
     let [mut direct, mut forwarded, mut alone, mut rival] = [const { Vec::new() }; 4];
+    let [mut earlier_direct, mut earlier_alone] = [const { Vec::new() }; 2];
     for _ in 0..args.rounds {
-        alone.push(on_directory(args).await?);
-        let [at_owner, at_standby] = handfast(args, store).await?;
+        if let Some(earlier) = &args.earlier {
+            earlier_alone.push(on_directory(args, earlier).await?);
+            earlier_direct.push(on_store(args, earlier, store).await?[0]);
+        }
+        alone.push(on_directory(args, &args.binary).await?);
+        let [at_owner, at_standby] = on_store(args, &args.binary, store).await?;
         direct.push(at_owner);
         forwarded.push(at_standby);
         if args.dtmrs.is_some() {
@@ -37,19 +44,27 @@ pub async fn run(args: &Args, store: &Store) -> Result<Vec<Line>> {
         unit: "sagas/s, against a node on a data directory",
         ..line("the owner", direct.clone(), "≥ 0.8; floor 0.6")
     };
-    Ok(vec![
+    let mut lines = vec![
         line("the owner", direct, "≥ 5; floor 2"),
         line("a standby", forwarded, "none"),
         against_directory,
-    ])
+    ];
+    if args.earlier.is_some() {
+        lines.push(Line {
+            yardstick: median(earlier_alone),
+            unit: "sagas/s, against the earlier program on a data directory",
+            ..line("the earlier program's owner", earlier_direct, "none")
+        });
+    }
+    Ok(lines)
 }
 
 /// Sagas per second at a single node with a data directory.
-async fn on_directory(args: &Args) -> Result<f64> {
+async fn on_directory(args: &Args, binary: &Path) -> Result<f64> {
     let service = Service::start(CLIENTS)?;
     let directory = node::directory()?;
     let flags = [format!("--resource={}", service.resource())];
-    let process = node::Process::start(&args.binary, "serve", directory.path(), &flags).await?;
+    let process = node::Process::start(binary, "serve", directory.path(), &flags).await?;
     let load = Load::new(process.port, HANDFAST, &service);
     load.round(CLIENTS, Pace::Done, WARM_UP_SECONDS).await?;
     let rate = load.round(CLIENTS, Pace::Done, args.seconds).await?.per_second;
@@ -58,9 +73,10 @@ async fn on_directory(args: &Args) -> Result<f64> {
 }
 
 /// Sagas per second at the owner, and through a standby.
-async fn handfast(args: &Args, store: &Store) -> Result<[f64; 2]> {
+async fn on_store(args: &Args, binary: &Path, store: &Store) -> Result<[f64; 2]> {
     let service = Service::start(CLIENTS)?;
-    let nodes = Nodes::start(args, store, &[service.resource()]).await?;
+    let flags = vec![format!("--resource={}", service.resource())];
+    let nodes = Nodes::start_program(binary, store, flags, 3).await?;
     let (mut rates, mut told) = ([0.0; 2], 0);
     for (role, rate) in [NodeRole::Owner, NodeRole::Standby].into_iter().zip(&mut rates) {
         let load = Load::new(nodes.port(role).await?, HANDFAST, &service);
