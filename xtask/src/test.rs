@@ -138,6 +138,9 @@ pub fn run(options: &Options) -> Result<()> {
     let target = repo::target_directory()?;
     variables.push(("HANDFAST_BINARY", target.join("debug/handfast").display().to_string()));
     variables.extend(options.long.then(|| ("HANDFAST_TEST_LONG", "1".into())));
+    if options.scope() != Scope::EveryRound {
+        variables.push(("HANDFAST_TEST_CHOSEN_SET", "1".into()));
+    }
     variables.extend(shared.variables());
     let settings = queue::Settings {
         workers: workers(options.jobs),

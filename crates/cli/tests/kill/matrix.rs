@@ -37,7 +37,7 @@ pub fn again(way: &Way, kinds: &[world::Kind]) {
 fn side_by_side(way: &Way, kinds: &[world::Kind]) -> Cells {
     let done: Vec<(world::Kind, Result<Cells>)> = std::thread::scope(|scope| {
         let threads: Vec<_> =
-            kinds.iter().map(|kind| (*kind, scope.spawn(|| all(way, *kind)))).collect();
+            kinds.iter().map(|kind| (*kind, scope.spawn(|| all(way, *kind, kinds)))).collect();
         threads.into_iter().map(|(kind, thread)| (kind, thread.join().unwrap())).collect()
     });
     let mut cells = Cells::new();
@@ -57,8 +57,19 @@ pub fn only() -> String {
     std::env::var("HANDFAST_TEST_STOP").unwrap_or_default()
 }
 
-/// All cases over one pair, one after the other.
-fn all(way: &Way, kind: world::Kind) -> Result<Cells> {
+/// Whether a cluster repeats only a chosen set of the cases of a single node.
+pub fn repeats_chosen_set() -> bool {
+    std::env::var_os("HANDFAST_TEST_CHOSEN_SET").is_some()
+}
+
+/// Whether a cluster repeats this case. In the chosen set, the pairs take the stops in turn.
+fn is_repeated(row: usize, kind: world::Kind, victim: Victim, kinds: &[world::Kind]) -> bool {
+    let possible = kinds.iter().filter(|kind| is_possible(&STOPS[row], **kind, victim));
+    victim == Victim::Node && (!repeats_chosen_set() || possible.cycle().nth(row) == Some(&kind))
+}
+
+/// All cases over one of the pairs, one after the other.
+fn all(way: &Way, kind: world::Kind, kinds: &[world::Kind]) -> Result<Cells> {
     let mut world = World::start(kind)?;
     world.way = way.clone();
     // Cases run on this very thread, which the servers' restart demands.
@@ -68,7 +79,8 @@ fn all(way: &Way, kind: world::Kind) -> Result<Cells> {
     for (row, stop) in STOPS.iter().enumerate() {
         for victim in stop.victims.iter().filter(|victim| is_possible(stop, kind, **victim)) {
             let name = format!("{kind:?} {:?} {} {victim:?}", stop.kind, stop.point);
-            if !name.contains(&only()) || *way != Way::Restart && *victim != Victim::Node {
+            let is_due = *way == Way::Restart || is_repeated(row, kind, *victim, kinds);
+            if !is_due || !name.contains(&only()) {
                 continue;
             }
             let started = Instant::now();

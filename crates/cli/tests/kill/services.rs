@@ -7,7 +7,12 @@ mod case;
 mod ledger;
 mod shapes;
 
-use std::{collections::BTreeMap, fmt::Write as _, sync::Arc, time::Instant};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+    sync::Arc,
+    time::Instant,
+};
 
 use tokio::{sync::Semaphore, task::JoinSet};
 
@@ -15,7 +20,12 @@ use self::{
     case::Case,
     shapes::{SHAPES, Shape, Stop},
 };
-use super::{Result, matrix::only, node::Way, table, world};
+use super::{
+    Result,
+    matrix::{only, repeats_chosen_set},
+    node::Way,
+    table, world,
+};
 
 /// Cases that run at once: most of their time is waiting.
 const SIDE_BY_SIDE: usize = 6;
@@ -37,11 +47,18 @@ fn nodes_and_services_die_at_every_stop() {
 }
 
 /// The cases in which the node dies, in a cluster. The standby must find what a restart finds.
-/// Each runs once: over PostgreSQL if a branch prepares there.
+/// Each runs once: over PostgreSQL if a branch prepares there. The chosen set has every kill point
+/// and every shape of transaction.
 pub fn again(way: &Way) {
     let postgres = postgres();
     let jobs = jobs(way, postgres.as_deref())
         .filter(|job| job.stop.node.is_some() && job.postgres.is_some() == job.shape.uses_ledger());
+    let (mut points, mut shapes) = (BTreeSet::new(), BTreeSet::new());
+    let jobs = jobs.filter(|job| {
+        let is_first_at_point = points.insert(job.stop.node);
+        let is_first_of_shape = shapes.insert(job.shape.name);
+        is_first_at_point || is_first_of_shape || !repeats_chosen_set()
+    });
     let cells = tokio::runtime::Runtime::new().unwrap().block_on(all(jobs, CLUSTERS_SIDE_BY_SIDE));
     table::agrees(table::SERVICES, &render(&cells.unwrap_or_else(|why| panic!("{why}"))));
 }
