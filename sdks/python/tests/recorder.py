@@ -6,7 +6,7 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import NamedTuple
 
-from handfast import json
+from handfast import Aborted, json
 
 
 class Request(NamedTuple):
@@ -71,3 +71,11 @@ def ended(hf, gid):
     """The state in which a transaction ends everywhere."""
     eventually(lambda: hf.get(gid)["state"] in ("committed", "aborted", "mixed"))
     return hf.get(gid)["state"]
+
+
+def start_run(hf, saga, input=None):
+    """The gid of a new run. On a busy node, a quick worker can abort it before the response."""
+    try:
+        return hf.start_saga(saga, input).gid
+    except Aborted as aborted:
+        return aborted.gid

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import httpx
 import pytest
 from pydantic import BaseModel, Field
-from recorder import ended, eventually
+from recorder import ended, eventually, start_run
 
 from handfast import Aborted, Handfast, Refused, Saga
 from handfast.testing import Node
@@ -66,7 +66,7 @@ def test_an_output_travels_as_its_json_with_one_warning(hf, saga, caplog, value,
     saga.wait("never", require="false")
     with hf.worker(saga):
         for _ in range(2):
-            assert ended(hf, hf.start_saga(saga).gid) == "aborted"
+            assert ended(hf, start_run(hf, saga)) == "aborted"
     assert seen == ["charged", arrives, arrives] * 2
     assert len(warnings_with(caplog, f"`the result of charge{path}`")) == 1
 
@@ -105,7 +105,7 @@ def test_a_transaction_rolls_back_if_its_undo_would_lack_the_row(
     with closing(connect()) as db:
         db.execute("CREATE TABLE booking (id int)")
         with hf.worker(saga, database=connect):
-            assert ended(hf, hf.start_saga(saga).gid) == outcome
+            assert ended(hf, start_run(hf, saga)) == outcome
         assert db.execute("SELECT id FROM booking").fetchall() == ([] if is_read else [(7,)])
     assert "such as an id" in caplog.text
 
@@ -122,7 +122,7 @@ def test_only_a_returned_failure_fails_a_step(hf, saga):
     data = [{"status": 404, "error": "none"}, Report(500), ("EUR", 450), {1, 2}]
     saga.external(lambda input: [*failures, *data][input["at"]], name="charge", **ONCE)
     with hf.worker(saga):
-        outcomes = [ended(hf, hf.start_saga(saga, {"at": at}).gid) for at in range(9)]
+        outcomes = [ended(hf, start_run(hf, saga, {"at": at})) for at in range(9)]
     assert outcomes == ["aborted"] * 5 + ["committed"] * 4
 
 

@@ -14,7 +14,7 @@ import fastapi
 import httpx
 import pytest
 from beds import Sqlite, install
-from recorder import ended, eventually
+from recorder import ended, eventually, start_run
 from sqlalchemy import create_engine
 from sqlalchemy.ext.asyncio import create_async_engine
 
@@ -98,7 +98,7 @@ def test_an_undo_waits_for_the_thread_of_a_function_that_has_raised(hf, error, p
 
     charge.undo(provider.refund)
     with hf.worker(saga):
-        assert ended(hf, hf.start_saga(saga).gid) == "aborted"
+        assert ended(hf, start_run(hf, saga)) == "aborted"
     assert provider.books == ["charge", "refund"]
 
 
@@ -121,7 +121,7 @@ def test_an_undo_or_a_delivery_may_return_any_object_but_a_failure(hf):
     saga.external(refuse, name="ship")
     saga.after_abort(lambda: told.append(1) or object(), name="tell")
     with hf.worker(saga):
-        assert ended(hf, hf.start_saga(saga).gid) == "aborted"
+        assert ended(hf, start_run(hf, saga)) == "aborted"
     assert (returned, told) == ([], [1])
 
 

@@ -12,7 +12,7 @@ from decimal import Decimal
 
 import pytest
 from beds import Bed, add, credit, opened
-from recorder import ended, eventually
+from recorder import ended, eventually, start_run
 
 from handfast import (
     Aborted,
@@ -387,7 +387,7 @@ def test_a_transaction_step_commits_once_or_rolls_back(hf, saga, name):
             assert began.wait(PATIENCE)
             run.cancel()
             assert (ended(hf, run.gid), outputs) == ("aborted", [])
-            assert (ended(hf, hf.start_saga(saga, {"fails": 1}).gid), outputs) == ("aborted", [100])
+            assert (ended(hf, start_run(hf, saga, {"fails": 1})), outputs) == ("aborted", [100])
         assert credit(database) == 900
 
 

@@ -7,6 +7,7 @@ import { z } from "zod";
 import { Handfast, Refusal, type Schema, saga, type wire } from "../../src/index.js";
 import { type TestNode, startNode } from "../../src/testing.js";
 import { until } from "../support/http.js";
+import { gidOf } from "../support/starts.js";
 import { collectWarnings } from "../support/warnings.js";
 
 const V1 = { version: 1 };
@@ -109,8 +110,8 @@ for (const [name, fail] of Object.entries({
       undo: () => results.shift()?.(),
     });
     await node.worker(order, QUIET);
-    await node.client.startSaga(order, { gid: name, input: {} });
-    assert.equal((await node.settle(name)).state, "aborted");
+    const gid = await gidOf(node.client.startSaga(order, { gid: name, input: {} }));
+    assert.equal((await node.settle(gid)).state, "aborted");
     assert.deepEqual(results, []);
   });
 }
@@ -146,8 +147,7 @@ for (const [name, result, json, message] of [
       .wait("never", { require: "charge == null" });
     await node.worker(order, QUIET);
     for (const gid of [`${name}-1`, `${name}-2`]) {
-      await node.client.startSaga(order, { gid, input: {} });
-      await node.settle(gid);
+      await node.settle(await gidOf(node.client.startSaga(order, { gid, input: {} })));
       assert.deepEqual(calls.splice(0), ["charge", json]);
     }
     assert.equal(warnings.length, 1);

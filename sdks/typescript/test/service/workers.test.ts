@@ -27,6 +27,7 @@ import { steps } from "../../src/web.js";
 import { exceptionOf } from "../../src/workers/exception.js";
 import { needsPostgres, newPostgres } from "../support/databases.js";
 import { serve, until } from "../support/http.js";
+import { gidOf } from "../support/starts.js";
 import { collectWarnings } from "../support/warnings.js";
 import { DATABASES, gate, listener, number } from "./support.js";
 
@@ -364,7 +365,7 @@ suite("with a node", () => {
       workers.push(await node.worker(booked, QUIET));
       await hung.cancel();
       assert.deepEqual([(await node.settle(hung.gid)).state, await count()], ["aborted", 0]);
-      await node.settle((await start("refuse")).gid);
+      await node.settle(await gidOf(start("refuse")));
       assert.deepEqual([undone, await count()], [[7], 0]);
       failStep(booked, "book", { times: 1 });
       await node.settle((await start("commit")).gid);
