@@ -27,6 +27,7 @@ async fn fewer_connections_than_allowed_are_enough() {
     bed.client.batch_execute(&make).await.unwrap();
     let db = bed.open(|settings| {
         settings.connections_max = 16;
+        settings.connect_timeout = AMPLE;
         settings.url = bed.url_for(&name, None);
     });
     let transfer = async || {
