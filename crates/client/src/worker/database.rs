@@ -30,6 +30,14 @@ use crate::barrier::{self, Call, CallKind, Claim, Row, Settled, Verdict};
 #[allow(dead_code, reason = "only the drivers use it")]
 const PROBE_TABLE: &str = "SELECT 1 FROM handfast_barrier WHERE 1 = 0";
 
+/// `IF NOT EXISTS` does not see a table that another transaction is creating, so all SDKs take this
+/// lock first. The statements are sent as one text, which is one transaction.
+#[allow(dead_code, reason = "only the drivers use it")]
+const CREATE_IN_POSTGRES: &str = concat!(
+    "SELECT pg_advisory_xact_lock(hashtext('handfast_install'));\n",
+    include_str!("../barrier/schema/postgres.sql"),
+);
+
 /// Creates the barrier's table if it is missing.
 pub(super) type InstallBarrier =
     Arc<dyn Fn() -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>;

@@ -2,18 +2,22 @@
 
 use std::{
     future::pending,
+    pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use handfast_client::{
     Error, Handfast, Outcome, Retry,
+    barrier::{self, Dialect},
     wire::{Branch, OnExhausted},
     worker::{Context, Data, Failure, Output, PostgresPool, Saga, WorkerError},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use sqlx::{AssertSqlSafe, MySqlPool, sqlite::SqlitePoolOptions};
+use sqlx::{
+    AssertSqlSafe, MySqlPool, PgPool, postgres::PgConnectOptions, sqlite::SqlitePoolOptions,
+};
 use tokio::{runtime, sync::mpsc::unbounded_channel, time::timeout};
 
 use crate::{
@@ -323,6 +327,51 @@ async fn a_step_over_tokio_postgres_is_undone_with_its_output() {
     let rows = own.query("SELECT amount FROM entry ORDER BY 1", &[]).await.unwrap();
     assert_eq!(rows.iter().map(|row| row.get(0)).collect::<Vec<i32>>(), [-5, 5]);
     own.batch_execute(&format!("DROP SCHEMA {schema} CASCADE")).await.unwrap();
+}
+
+/// Plays a worker in another language, which creates the barrier's table under the SDKs' lock.
+async fn start_beside_another_installation(url: &str, schema: &str, saga: &Saga<Order>) {
+    let Some(hf) = node() else { return };
+    let (other, connection) = tokio_postgres::connect(url, tokio_postgres::NoTls).await.unwrap();
+    tokio::spawn(connection);
+    other
+        .batch_execute(&format!("CREATE SCHEMA {schema}; SET search_path = {schema}"))
+        .await
+        .unwrap();
+    let lock = "BEGIN; SELECT pg_advisory_xact_lock(hashtext('handfast_install'))";
+    other.batch_execute(lock).await.unwrap();
+
+    let mut starting = pin!(hf.worker().saga(saga).start());
+    let waiters = "SELECT FROM pg_locks WHERE NOT granted \
+                   AND pg_backend_pid() = ANY(pg_blocking_pids(pid))";
+    tokio::select! {
+        _ = &mut starting => panic!("the worker did not wait for the other installation"),
+        () = async { while other.query(waiters, &[]).await.unwrap().is_empty() {} } => {}
+    }
+    other.batch_execute(&format!("{} COMMIT", barrier::schema(Dialect::Postgres))).await.unwrap();
+    starting.await.unwrap().stop().await.unwrap();
+    other.batch_execute(&format!("DROP SCHEMA {schema} CASCADE")).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_worker_creates_the_barrier_after_one_in_another_language() {
+    let Some(url) = server("HANDFAST_TEST_POSTGRES", "workers", "both drivers") else { return };
+    let schema = format!("worker_{}", name().replace('-', "_"));
+    let options = url.parse::<PgConnectOptions>().unwrap().options([("search_path", &schema)]);
+    let mut saga = Saga::<Order>::new(&name(), 1);
+    saga.transaction("a", &PgPool::connect_lazy_with(options), async |_, _| Ok(()));
+    start_beside_another_installation(&url, &schema, &saga).await;
+
+    let mut config: tokio_postgres::Config = url.parse().unwrap();
+    config.options(format!("-c search_path={schema}"));
+    let connect = async move || {
+        let (client, connection) = config.connect(tokio_postgres::NoTls).await?;
+        tokio::spawn(connection);
+        Ok::<_, tokio_postgres::Error>(client)
+    };
+    let mut saga = Saga::<Order>::new(&name(), 1);
+    saga.transaction("a", &PostgresPool::new(connect, |client| client), async |_, _| Ok(()));
+    start_beside_another_installation(&url, &schema, &saga).await;
 }
 
 #[tokio::test]

@@ -6,11 +6,10 @@ use futures_util::future::BoxFuture;
 use sqlx::{Connection as _, Executor, raw_sql};
 
 use super::{Attempt, Driver, Failure, PROBE_TABLE, Running, Work, behind_barrier, result_of};
-use crate::barrier::{self, Dialect};
 
 /// A macro, because the compiler knows only for a concrete driver that its futures can be sent.
 macro_rules! driver {
-    ($database:ty, $dialect:expr, $begin:expr) => {
+    ($database:ty, $create_table:expr, $begin:expr) => {
         impl Driver for sqlx::Pool<$database> {
             type Connection = <$database as sqlx::Database>::Connection;
 
@@ -18,8 +17,8 @@ macro_rules! driver {
                 Box::pin(async move {
                     let mut connection = self.acquire().await?;
                     let mut result = Ok(());
-                    // The first creation may meet that of another worker.
-                    for sql in [PROBE_TABLE, barrier::schema($dialect), PROBE_TABLE] {
+                    // The first creation may meet a migration, which takes no lock.
+                    for sql in [PROBE_TABLE, $create_table, PROBE_TABLE] {
                         match Executor::execute(&mut *connection, raw_sql(sql)).await {
                             Ok(_) => return Ok(()),
                             Err(error) if sql != PROBE_TABLE => result = Err(error.into()),
@@ -49,8 +48,8 @@ macro_rules! driver {
 }
 
 #[cfg(feature = "barrier-sqlx-postgres")]
-driver!(sqlx::Postgres, Dialect::Postgres, "BEGIN");
+driver!(sqlx::Postgres, super::CREATE_IN_POSTGRES, "BEGIN");
 #[cfg(feature = "barrier-sqlx-mysql")]
-driver!(sqlx::MySql, Dialect::Mysql, "BEGIN");
+driver!(sqlx::MySql, crate::barrier::schema(crate::barrier::Dialect::Mysql), "BEGIN");
 #[cfg(feature = "barrier-sqlx-sqlite")]
-driver!(sqlx::Sqlite, Dialect::Sqlite, "BEGIN IMMEDIATE");
+driver!(sqlx::Sqlite, crate::barrier::schema(crate::barrier::Dialect::Sqlite), "BEGIN IMMEDIATE");

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tokio_postgres::Client;
 
-use super::{Attempt, Driver, Failure, PROBE_TABLE, Running, Work, behind_barrier, result_of};
-use crate::barrier::{self, Dialect};
+use super::{
+    Attempt, CREATE_IN_POSTGRES, Driver, Failure, PROBE_TABLE, Running, Work, behind_barrier,
+    result_of,
+};
 
 type Checkout = BoxFuture<'static, Result<Box<dyn PooledClient>, Failure>>;
 
@@ -55,8 +57,8 @@ impl Driver for PostgresPool {
             if client.batch_execute(PROBE_TABLE).await.is_ok() {
                 return Ok(());
             }
-            let created = client.batch_execute(barrier::schema(Dialect::Postgres)).await;
-            // The creation may have met that of another worker.
+            let created = client.batch_execute(CREATE_IN_POSTGRES).await;
+            // The creation may have met a migration, which takes no lock.
             Ok(client.batch_execute(PROBE_TABLE).await.or(created)?)
         })
     }
