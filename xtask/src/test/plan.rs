@@ -146,7 +146,7 @@ pub fn rust_jobs(suites: &[Suite], scope: Scope, filter: Filter<'_>, slow: &Slow
             let mut tests = tests.clone();
             tests.retain(|test| runs_in(round, name, test));
             if round != Round::First && scope != Scope::EveryRound {
-                tests = chosen_set(round, name, &tests);
+                tests = chosen_set(round, name, &tests, slow);
             }
             tests.retain(|it| scope.has(round, name, it) && filter.admits(&format!("{name} {it}")));
             let group = round.group(name);
@@ -172,12 +172,14 @@ pub fn sort(jobs: &mut [Job], slow: &SlowTests) {
 }
 
 /// One test of each module, so that every feature meets every topology and database. The two kinds
-/// of cluster get different tests.
-fn chosen_set(round: Round, suite: &str, tests: &[String]) -> Vec<String> {
+/// of cluster get different tests. A slow test is chosen only if its module has no other.
+fn chosen_set(round: Round, suite: &str, tests: &[String], slow: &SlowTests) -> Vec<String> {
     let mut tests = tests.to_vec();
     if round == Round::Standby {
         tests.reverse();
     }
+    let group = round.group(suite);
+    tests.sort_by_cached_key(|test| slow.seconds(&format!("{group}: {test}")) > 0);
     let mut modules = BTreeSet::new();
     tests.retain(|test| {
         let module = test.rsplit_once("::").map(|(module, _)| module.to_owned());
@@ -263,6 +265,15 @@ mod tests {
             "server-tests, through a standby: sagas::b",
         ];
         assert_eq!(cut, wanted);
+    }
+
+    #[test]
+    fn a_slow_test_is_repeated_only_if_its_module_has_no_other() {
+        let tests = ["keys::a", "sagas::a", "sagas::b"].map(String::from);
+        let group = Round::Spread.group("server-tests");
+        let slow = SlowTests(tests[..2].iter().map(|it| (format!("{group}: {it}"), 20)).collect());
+        let chosen = chosen_set(Round::Spread, "server-tests", &tests, &slow);
+        assert_eq!(chosen, ["sagas::b", "keys::a"]);
     }
 
     #[test]
