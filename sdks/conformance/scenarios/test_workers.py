@@ -13,7 +13,7 @@ from harness.provider import CHARGE
 from harness.topology import LEASE, TOPOLOGIES, Topology
 from harness.workers import BRANCHES, INPUT, INPUTS, Crew, Scene, worker_saga
 
-EVERY_CASE = bool(os.environ.get("HANDFAST_TEST_EVERY_CASE"))
+EVERY_CASE = "HANDFAST_TEST_CHOSEN_SET" not in os.environ
 # Each function, with an ending that leads through it.
 FUNCTIONS = [
     ("commit", CHARGE, "do"),
@@ -51,9 +51,14 @@ def crews(any_crews):
         crew.kill_if_working()
 
 
-@pytest.fixture(params=TOPOLOGIES)
-def topology(request, tmp_path, ledger):
-    topology = Topology(request.param, tmp_path, ledger.new_store_url())
+def on_topologies(*chosen):
+    """The chosen set runs a scenario only on these topologies."""
+    return pytest.mark.parametrize("kind", TOPOLOGIES if EVERY_CASE else chosen)
+
+
+@pytest.fixture
+def topology(kind, tmp_path, ledger):
+    topology = Topology(kind, tmp_path, ledger.new_store_url())
     yield topology
     topology.close()
 
@@ -123,6 +128,7 @@ def test_every_language_makes_the_definition_of_the_contract(language):
 
 
 @pytest.mark.together("workers")
+@on_topologies("directory")
 def test_another_language_finishes_the_runs_of_a_killed_worker(scene, crews):
     first, second = crews
     hold_runs_at_every_stop(scene, first)
@@ -132,6 +138,7 @@ def test_another_language_finishes_the_runs_of_a_killed_worker(scene, crews):
 
 
 @pytest.mark.together("workers")
+@on_topologies("cluster")
 def test_a_paused_worker_only_reports_its_late_effects_when_it_wakes(scene, crews):
     first, second = crews
     hold_runs_at_every_stop(scene, first)
@@ -168,6 +175,7 @@ def is_in_transaction(scene, run):
 
 
 @pytest.mark.together("workers")
+@on_topologies("directory", "cluster")
 @pytest.mark.parametrize("fault", ["killed", "paused"])
 def test_functions_outlive_their_node_without_a_second_attempt(scene, topology, crews, fault):
     hold_runs_at_every_stop(scene, crews[0])
@@ -191,6 +199,7 @@ def test_functions_outlive_their_node_without_a_second_attempt(scene, topology, 
 
 
 @pytest.mark.together("workers")
+@on_topologies(*TOPOLOGIES)
 def test_runs_end_although_the_node_halts_at_each_of_its_points(scene, topology, crews):
     """New runs lead a node to its point, while the earlier ones are still open."""
     scene.employ(crews[0], scene.sagas)
@@ -234,6 +243,7 @@ def lead_to_a_point(scene, armed, work):
 
 
 @pytest.mark.together("workers")
+@on_topologies("spread")
 def test_each_run_keeps_its_version_through_a_deployment_and_a_rollback(scene, topology, crews):
     first, second = crews
     names = [saga["name"] for saga in scene.sagas]
