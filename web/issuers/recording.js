@@ -41,7 +41,11 @@ function generalise(value, names) {
     return items.sort((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1));
   } else if (value && typeof value === "object") {
     const hidden = (it) => (Array.isArray(it) ? it.map(hidden) : "VARIES");
-    return mapFields(value, (it, key) => (VARYING.has(key) ? hidden(it) : generalise(it, names)));
+    return mapFields(value, (it, key) => {
+      // A scope is such a set too, as one text.
+      if (key === "scope") return it.split(" ").sort().join(" ");
+      return VARYING.has(key) ? hidden(it) : generalise(it, names);
+    });
   }
   return value;
 }
