@@ -116,6 +116,27 @@ async fn a_definition_is_compared_by_its_meaning_and_not_stored() {
 }
 
 #[tokio::test]
+async fn a_taken_version_names_a_setting_that_only_one_definition_has() {
+    let service = Service::start(|_| (200, Json::Null)).await;
+    let world = World::new(&[("resources.svc.url", &service.url)]);
+    let step = |name| json!({ "name": name, "resource": "svc", "kind": "step", "do": "POST /a" });
+    let mut timed = step("book");
+    timed["retry"] = json!({ "call_ms": 60_000 });
+    let timeout = "`branches.book.retry.call_ms`";
+    for (name, stored, sent, path) in [
+        ("added", json!([step("book")]), json!([timed]), timeout),
+        ("removed", json!([timed]), json!([step("book")]), timeout),
+        ("longer", json!([step("book")]), json!([step("book"), step("pay")]), "`branches.pay`"),
+    ] {
+        let definition = |branches| json!({ "name": name, "version": 1, "branches": branches });
+        let applied = apply(&world, &definition(stored)).await;
+        assert_eq!(applied.status, 200, "{}", applied.body);
+        let taken = apply(&world, &definition(sent)).await;
+        assert!(taken.body["detail"].as_str().unwrap().ends_with(path), "{}", taken.body);
+    }
+}
+
+#[tokio::test]
 async fn a_saga_is_applied_shown_and_run() {
     let service = Service::start(|_| (200, Json::Null)).await;
     let world = World::new(&[("resources.svc.url", &service.url)]);

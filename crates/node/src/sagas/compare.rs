@@ -63,6 +63,13 @@ fn difference(sent: &Json, stored: &Json) -> Vec<String> {
             };
             (0..one.len().max(other.len())).map(part).collect()
         }
+        // A group of settings, such as `retry`, is absent unless one of them is set. A branch that
+        // only one definition has is given by its name alone.
+        (Json::Object(fields), Json::Null) | (Json::Null, Json::Object(fields))
+            if !fields.contains_key("name") =>
+        {
+            fields.keys().map(|name| (name.clone(), &sent[name], &stored[name])).collect()
+        }
         _ => Vec::new(),
     };
     let first = parts.into_iter().find(|(_, sent, stored)| sent != stored);
