@@ -5,6 +5,7 @@
 
 import { Addresses } from "./addresses.js";
 import { Backoff, TIMER_MS_MAX } from "./backoff.js";
+import { watchConnection } from "./closed-connections.js";
 import {
   HandfastError,
   ProblemError,
@@ -297,8 +298,9 @@ export class Transport {
     step?.addEventListener("abort", shortenTimeout);
     const unwatch = this.addresses.watch(at, stop("the node does not even answer `/healthz`"));
     init.signal?.addEventListener("abort", late);
+    const url = this.addresses.base(at) + target;
+    const unwatchConnection = watchConnection(url, attempt);
     try {
-      const url = this.addresses.base(at) + target;
       const sent =
         (isDirect && dispatch(url, init, attempt)) ||
         this.#fetch(url, {
@@ -315,6 +317,7 @@ export class Transport {
     } finally {
       clearTimeout(timer);
       unwatch();
+      unwatchConnection();
       step?.removeEventListener("abort", shortenTimeout);
       init.signal?.removeEventListener("abort", late);
     }

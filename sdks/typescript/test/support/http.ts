@@ -1,12 +1,13 @@
 // Servers on 127.0.0.1, and waiting for what has no event.
 
 import { once } from "node:events";
-import { type RequestListener, createServer } from "node:http";
+import { type RequestListener, type Server, createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
 export interface TestServer extends AsyncDisposable {
   url: string;
+  http: Server;
   close(): Promise<void>;
 }
 
@@ -17,7 +18,7 @@ export async function serve(listener: RequestListener): Promise<TestServer> {
   const close = () =>
     new Promise<void>((resolve) => server.close(() => resolve()).closeAllConnections());
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  return { url, close, [Symbol.asyncDispose]: close };
+  return { url, http: server, close, [Symbol.asyncDispose]: close };
 }
 
 /** Polls until the condition gives something truthy. */
