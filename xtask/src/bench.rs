@@ -80,15 +80,11 @@ pub struct Options {
     #[arg(long)]
     callers: Option<String>,
     /// A `handfast` to measure instead of the one that is built.
-    #[arg(long, conflicts_with = "record")]
+    #[arg(long)]
     binary: Option<std::path::PathBuf>,
     /// An earlier `handfast`, with which `isolation` and `cluster/steady` compare this one.
     #[arg(long)]
     earlier: Option<std::path::PathBuf>,
-    /// Write the report to docs/internals/benchmarks.md and the chart beside it. If only `saga`
-    /// runs, it has a section and a chart of its own.
-    #[arg(long)]
-    record: bool,
     /// The build to measure.
     #[arg(long, default_value = "release", value_parser = ["release", "dist"])]
     profile: String,
@@ -132,27 +128,14 @@ pub fn run(options: &Options) -> Result<()> {
     bench.args(options.callers.as_ref().map(|callers| format!("--callers={callers}")));
     bench.args(options.earlier.as_ref().map(|path| format!("--earlier={}", path.display())));
     bench.arg("--binary").arg(binary).args(yardsticks.flags());
-    let place = if options.only == ["saga"] { &SAGAS } else { &ALL };
-    if options.record {
-        bench.arg("--svg").arg(repo::root().join(place.chart));
-    }
-    let mut report = String::new();
     let status = follow(&mut bench, &interrupt, RUN_WITHIN, |stream, line| match stream {
         Stream::Err => eprintln!("{line}"),
-        Stream::Out => {
-            println!("{line}");
-            report.push_str(line);
-            report.push('\n');
-        }
+        Stream::Out => println!("{line}"),
     })?;
     if !status.success() {
         return Err("the benchmarks failed".into());
     }
-    let machine = machine(&servers, &yardsticks)?;
-    println!("{machine}");
-    if options.record {
-        record(options, place, &machine, report.trim_end())?;
-    }
+    println!("{}", machine(&servers, &yardsticks)?);
     Ok(())
 }
 
@@ -183,34 +166,6 @@ fn kinds(only: &[String]) -> Vec<&'static Kind> {
         kinds.push(&MARIADB);
     }
     kinds
-}
-
-/// Where a run is recorded.
-struct Place {
-    /// The marks around it in docs/internals/benchmarks.md.
-    marks: [&'static str; 2],
-    chart: &'static str,
-}
-
-const ALL: Place =
-    Place { marks: ["<!-- run -->\n", "<!-- /run -->\n"], chart: "docs/internals/benchmarks.svg" };
-const SAGAS: Place = Place {
-    marks: ["<!-- sagas -->\n", "<!-- /sagas -->\n"],
-    chart: "docs/internals/benchmarks-sagas.svg",
-};
-
-/// Replaces the recorded run between its marks; the text around them stays.
-fn record(options: &Options, place: &Place, machine: &str, report: &str) -> Result<()> {
-    let [begin, end] = place.marks;
-    let file = repo::root().join("docs/internals/benchmarks.md");
-    let page = fs::read_to_string(&file)?;
-    let (before, rest) =
-        page.split_once(begin).ok_or("docs/internals/benchmarks.md has no run mark")?;
-    let (_, after) = rest.split_once(end).ok_or("docs/internals/benchmarks.md has no end mark")?;
-    let Options { rounds, seconds, profile, .. } = options;
-    let how = format!("{rounds} rounds of {seconds} s each, medians; a `{profile}` build.");
-    fs::write(&file, format!("{before}{begin}\n{machine}\n{how}\n\n{report}\n\n{end}{after}"))?;
-    Ok(())
 }
 
 fn machine(servers: &Servers, yardsticks: &Yardsticks) -> Result<String> {

@@ -40,7 +40,7 @@ enum Task {
         #[arg(value_parser = ["kafka", "rabbitmq", "nats", "collector"])]
         brokers: Option<Vec<String>>,
     },
-    /// Measure Handfast and its yardsticks side by side, and print a table; --record keeps it.
+    /// Measure Handfast and its yardsticks side by side, and print a table.
     Bench(Box<bench::Options>),
     /// Run a cluster under load and random faults, and check all that it has said and done.
     Soak(soak::Options),

@@ -7,7 +7,6 @@ mod backlog;
 mod backup;
 mod bank;
 mod brokers;
-mod chart;
 mod cluster;
 mod console;
 mod contention;
@@ -137,9 +136,6 @@ struct Args {
     /// Length of one round, in seconds.
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
-    /// Where to write the chart.
-    #[arg(long)]
-    svg: Option<PathBuf>,
 }
 
 /// One line of the report.
@@ -171,9 +167,6 @@ fn main() -> Result<()> {
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })?;
     let lines = measure(&args)?;
     println!("{}", table(&lines));
-    if let Some(file) = &args.svg {
-        std::fs::write(file, chart::svg(&lines))?;
-    }
     Ok(())
 }
 
