@@ -59,7 +59,10 @@ class Application:
 
     def start(self, saga: Json, gid: str | None = None, **input: object) -> None:
         gid = gid or self.name
-        assert self.run("code_start", saga, gid=gid, input=ORDER | input) == {"started": gid}
+        # If a quick run ended before the node has responded, the client would report its outcome.
+        with self.service.held():
+            said = self.run("code_start", saga, gid=gid, input=ORDER | input)
+        assert said == {"started": gid}, said
 
     def begin(self, *branches: Json, **input: Any) -> None:
         self.deploy(self.saga(*branches))

@@ -2,8 +2,8 @@
 
 import socket
 import threading
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -41,6 +41,8 @@ class Relay:
 
     def __init__(self) -> None:
         self.reset()
+        self.is_passing = threading.Event()
+        self.is_passing.set()
         relay = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -96,6 +98,15 @@ class Relay:
 
         self.rule = rule
 
+    @contextmanager
+    def held(self) -> Iterator[None]:
+        """Requests that arrive during the block wait for its end."""
+        self.is_passing.clear()
+        try:
+            yield
+        finally:
+            self.is_passing.set()
+
     def of(self, gid: str) -> list[Request]:
         return [one for one in self.requests if one.headers.get("handfast-transaction") == gid]
 
@@ -104,6 +115,7 @@ class Relay:
         body = http.rfile.read(int(headers.get("content-length", 0)))
         headers = {name: value for name, value in headers.items() if name not in NOT_PASSED}
         request = Request(http.command, http.path, headers, body)
+        self.is_passing.wait()
         self.requests.append(request)
         if answer := self.rule(request):
             http.send_response_only(answer.status_code)
