@@ -14,7 +14,7 @@ use crate::{
     connection::link::{escape, json, query},
     wire::{
         BeginKey, BegunKey, CheckpointKey, CompleteKey, EndedKey, IdempotencyKey, KeyFilter,
-        KeyLease, KeyPage, KeyState, ReleaseKey, RenewKey,
+        KeyLease, KeyPage, KeyState, ReleaseKey, RenewKey, whole_ms,
     },
 };
 
@@ -52,8 +52,7 @@ impl Handfast {
         begin.request.get_or_insert_with(|| uuid::Uuid::now_v7().to_string());
         loop {
             let wait = end.saturating_duration_since(Instant::now()).min(WAIT_MAX);
-            begin.wait_ms =
-                Some(crate::transactions::transaction::ms(wait)).filter(|wait| *wait > 0);
+            begin.wait_ms = Some(whole_ms(wait)).filter(|wait| *wait > 0);
             match self.tell_key(scope, key, "begin", &*begin, wait).await {
                 Err(error) if is_running(&error) && wait == WAIT_MAX => {}
                 begun => return begun,

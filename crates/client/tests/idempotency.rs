@@ -4,6 +4,7 @@ mod answers;
 mod bodies;
 mod callers;
 mod kit;
+mod node;
 mod page;
 mod plain;
 mod runs;

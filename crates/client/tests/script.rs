@@ -1,5 +1,7 @@
 //! A node that answers as written in a script, one step for each request, and keeps what it heard.
 
+use std::sync::mpsc;
+
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -111,6 +113,14 @@ async fn read(socket: &mut TcpStream) -> Option<Heard> {
     let line = line.lines().next().unwrap().into();
     let body = serde_json::from_slice(&bytes[head_end..]).unwrap_or(Value::Null);
     Some(Heard { line, head, body })
+}
+
+/// Stops tokio's time until the result is dropped. Otherwise it would jump while a request is on
+/// its way.
+pub fn frozen() -> mpsc::Sender<()> {
+    let (frozen, thawed) = mpsc::channel();
+    tokio::task::spawn_blocking(move || thawed.recv());
+    frozen
 }
 
 pub fn answer(status: u16, body: Value) -> Step {

@@ -17,7 +17,7 @@ use crate::{
         link::{Link, escape, json},
     },
     transactions::transaction::ms,
-    wire::{AcquireLock, Lease, RenewLeases, RenewedLeases},
+    wire::{AcquireLock, Lease, RenewLeases, RenewedLeases, whole_ms},
 };
 
 /// How long one request waits at most. Some proxies cut requests after a minute or sooner.
@@ -39,13 +39,12 @@ impl Node {
     /// place in the queue in the meantime.
     async fn wait_for(&self, wanted: &Wanted, wait: Duration) -> Result<Granted, NotGranted> {
         let begun = clock::now();
-        let end = clock::after(begun, wait);
         let mut unanswered = Unanswered { node: self, wanted, may_be_granted: false };
         // Counts from the first of the failures in a row.
         let mut failing = None;
         loop {
             let sent = clock::now();
-            let wait = end.duration_since(sent).min(WAIT_MAX);
+            let wait = wait.saturating_sub(sent.duration_since(begun)).min(WAIT_MAX);
             let was_lost = mem::replace(&mut unanswered.may_be_granted, true);
             // This loop repeats it, with the time that is left then.
             let call = self.link.transport.call(&self.ask(wanted, wait).once()).await;
@@ -81,7 +80,7 @@ impl Node {
         let body = AcquireLock {
             owner: Some(owner.clone()),
             ttl_ms: Some(ms(*ttl)),
-            wait_ms: Some(ms(wait)),
+            wait_ms: Some(whole_ms(wait)),
             mode: *mode,
             request: Some(request.clone()),
             delay_ms: Some(ms(*delay)).filter(|delay| *delay > 0),

@@ -1,6 +1,6 @@
 //! Locks of a scripted node: what is sent, and what comes of every answer.
 
-use std::{sync::mpsc, time::Duration};
+use std::time::Duration;
 
 use handfast_client::{
     Error,
@@ -10,7 +10,7 @@ use handfast_client::{
 use serde_json::{Value, json};
 use tokio::time::advance;
 
-use crate::script::{Script, Step, answer, busy, problem};
+use crate::script::{Script, Step, answer, busy, frozen, problem};
 
 fn lease(name: &str) -> Step {
     let (ttl_ms, waited_ms) = (9_000, 0);
@@ -26,14 +26,6 @@ fn released() -> Step {
 
 fn refused(status: u16, code: &str) -> Step {
     answer(status, problem(status, code))
-}
-
-/// Stops tokio's time until the result is dropped. Otherwise it would jump while a request is on
-/// its way.
-fn frozen() -> mpsc::Sender<()> {
-    let (frozen, thawed) = mpsc::channel();
-    tokio::task::spawn_blocking(move || thawed.recv());
-    frozen
 }
 
 #[tokio::test]
@@ -89,11 +81,23 @@ async fn a_long_wait_is_made_of_several_requests_that_keep_their_place() {
     assert!(heard.iter().all(|h| h.body["wait_ms"] == 25_000));
 
     let node = Script::new(vec![refused(409, "lock_held")]).await;
-    let held = node.client().lock("a").wait(Duration::from_millis(25_010)).acquire().await;
+    // The pause between two requests is at least 10 ms.
+    let held = node.client().lock("a").wait(Duration::from_millis(25_009)).acquire().await;
     assert!(matches!(held, Err(NotGranted::Held(_))));
     let heard = node.heard();
     assert_eq!(heard.len(), 2, "the second request waits for the rest");
     assert!(heard[1].body["wait_ms"].as_u64().unwrap() < 25_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_is_rounded_up_to_whole_milliseconds() {
+    let _frozen = frozen();
+    for (wait_us, wait_ms) in [(0, 0), (500, 1), (99_500, 100)] {
+        let node = Script::new(vec![refused(409, "lock_held")]).await;
+        let held = node.client().lock("a").wait(Duration::from_micros(wait_us)).acquire().await;
+        assert!(matches!(held, Err(NotGranted::Held(_))));
+        assert_eq!(node.heard()[0].body["wait_ms"], wait_ms);
+    }
 }
 
 #[tokio::test]

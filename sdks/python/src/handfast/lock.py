@@ -16,7 +16,7 @@ from typing import Any
 
 from ._fields.locks import AcquireLock, Lease, RenewedLeases
 from ._io import Backoff, block, block_until_cancelled
-from ._link.node_calls import Link, escape
+from ._link.node_calls import Link, escape, wait_millis
 from .cancellation import Cancelled
 from .errors import Busy, HandfastError, LockHeld, LockLost, ProblemError, Unknown, Unreachable
 from .fence import Fence
@@ -96,7 +96,7 @@ class _Lease:
         return self._why_lost
 
     async def _ask(self, wait: float) -> Lease:
-        body = {**self._request, "wait_ms": round(wait * 1000)}
+        body = {**self._request, "wait_ms": wait_millis(wait)}
         link, path = self._link, f"/v1/locks/{escape(self.name)}:acquire"
         attempt = wait + min(max(link.timeout, 1), 10)
         lease: Lease = await link.json("POST", path, body, attempt=attempt, patience=0, once=True)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import copy
 import enum
 import functools
+import math
 import os
 import ssl
 import time
@@ -48,6 +49,11 @@ def present(**fields: Any) -> dict[str, Any]:
 
 def millis(seconds: float | None) -> int | None:
     return None if seconds is None else round(seconds * 1000)
+
+
+def wait_millis(seconds: float) -> int:
+    """The rest of a wait. It is rounded up, so that the wait does not end early."""
+    return math.ceil(seconds * 1000)
 
 
 def addresses(urls: str) -> list[str]:

@@ -13,7 +13,7 @@ from .._call import BadCall, idempotency_key
 from .._http import Request, Response
 from .._io import Backoff
 from .._link.lease_renewal import may_pass
-from .._link.node_calls import Link, escape, millis, present
+from .._link.node_calls import Link, escape, present, wait_millis
 from ..errors import BadRequest, HandfastError, ProblemError, Unknown
 from ._answers import accepted, refusal, replayed
 from ._fingerprint import caller, fingerprint, of_route
@@ -118,7 +118,7 @@ class Keys:
         # The first request does not wait, so that a node that is away is noticed in time.
         end, wait = time.monotonic() + wait, 0
         while True:
-            body = present(**begin, wait_ms=millis(wait) or None)
+            body = present(**begin, wait_ms=wait_millis(wait) or None)
             try:
                 return await self._link.json("POST", self._path(key), body, node_wait_seconds=wait)
             except BadRequest as error:

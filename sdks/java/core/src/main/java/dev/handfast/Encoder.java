@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Durations;
 import dev.handfast.internal.Json;
 import java.math.BigDecimal;
 import java.math.BigInteger;
@@ -47,8 +48,7 @@ record Encoder(JsonCodec codec, boolean isDefinition) {
       if (duration.isNegative()) {
         throw new IllegalArgumentException("a duration cannot be negative");
       }
-      // Rounded up, because 0 can mean the default.
-      return duration.plusNanos(999_999).toMillis();
+      return Durations.wholeMillis(duration);
     } else if (value instanceof Sql statement) {
       return statement(statement, isInCall);
     } else if (value instanceof List<?> items) {

@@ -3,6 +3,7 @@ package dev.handfast.idempotency;
 import dev.handfast.Handfast;
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Backoff;
+import dev.handfast.internal.Durations;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
@@ -213,7 +214,7 @@ final class Keys {
     Response response = ask(key, begin);
     boolean wasLast = false;
     while (response.code().equals("key_running") && !wasLast) {
-      long leftMillis = wait.minusNanos(System.nanoTime() - began).toMillis();
+      long leftMillis = Durations.wholeMillis(wait.minusNanos(System.nanoTime() - began));
       wasLast = leftMillis <= WAIT_MILLIS_MAX;
       if (leftMillis > 0) {
         response = ask(key, plus(begin, "wait_ms", Math.min(leftMillis, WAIT_MILLIS_MAX)));

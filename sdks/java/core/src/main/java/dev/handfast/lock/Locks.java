@@ -3,6 +3,7 @@ package dev.handfast.lock;
 import dev.handfast.Handfast;
 import dev.handfast.ProblemException;
 import dev.handfast.internal.Backoff;
+import dev.handfast.internal.Durations;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.Interrupts;
 import dev.handfast.internal.JsonObject;
@@ -44,7 +45,7 @@ public final class Locks {
       Duration left = lock.wait.minusNanos(System.nanoTime() - began);
       boolean isLast = left.compareTo(REQUEST_WAIT_MAX) <= 0;
       Duration wait = !isLast ? REQUEST_WAIT_MAX : left.isNegative() ? Duration.ZERO : left;
-      body.put("wait_ms", wait.toMillis());
+      body.put("wait_ms", Durations.wholeMillis(wait));
       Response response = transport.send(request.nodeTime(wait));
       JsonObject granted = grantIn(response);
       if (granted != null) {
