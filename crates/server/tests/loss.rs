@@ -10,7 +10,7 @@ use crate::{
     requests::World,
     service::Service,
     services::{ends, shows},
-    steps::{over, state, step, well},
+    steps::{over, patient_step, state, step, well},
 };
 
 #[tokio::test]
@@ -20,7 +20,8 @@ async fn after_an_accepted_loss_nothing_is_called_until_an_operator_says_so() {
         _ => well(heard),
     })
     .await;
-    let body = json!({ "gid": "s1", "wait": "none", "branches": [step("book"), step("pay")] });
+    let steps = [patient_step("book"), patient_step("pay")];
+    let body = json!({ "gid": "s1", "wait": "none", "branches": steps });
     world.post("/v1/transactions", &body).await;
     service.hears(2).await;
 
@@ -35,7 +36,7 @@ async fn after_an_accepted_loss_nothing_is_called_until_an_operator_says_so() {
     let answer = shown.body["branches"][1]["last_answer"].as_str().unwrap();
     assert!(answer.contains("the node's log has lost its end"), "{answer}");
     // The caller asks again, and gets no other answer; an abort is decided, and undoes nothing.
-    let again = json!({ "gid": "s1", "wait": "none", "branches": [step("book"), step("pay")] });
+    let again = json!({ "gid": "s1", "wait": "none", "branches": steps });
     let again = world.post("/v1/transactions", again).await;
     assert_eq!(again.body["outcome"], "unknown", "{}", again.body);
     assert_eq!(service.calls().len(), before, "{:?}", service.calls());
@@ -50,7 +51,7 @@ async fn after_an_accepted_loss_nothing_is_called_until_an_operator_says_so() {
     ends(&world, "s1", "committed").await;
     assert_eq!(service.calls().last().map(String::as_str), Some("do POST /pay"));
     // What begins after the loss is not concerned.
-    let body = json!({ "gid": "s2", "branches": [step("book")] });
+    let body = json!({ "gid": "s2", "branches": [patient_step("book")] });
     let new = world.post("/v1/transactions", body).await;
     assert_eq!(new.body["outcome"], "committed", "{}", new.body);
     assert_ne!(new.body["branches"], Json::Null);
@@ -104,7 +105,7 @@ async fn what_was_prepared_at_an_accepted_loss_is_not_rolled_back_by_itself() {
 #[tokio::test]
 async fn no_deadline_runs_while_a_saga_waits_for_an_operator() {
     let (world, service) = over(|_| (503, json!("later"))).await;
-    let steps = [step("book"), step("pay")];
+    let steps = [patient_step("book"), patient_step("pay")];
     for gid in ["s1", "s2"] {
         let body = json!({ "gid": gid, "wait": "none", "deadline_ms": 600_000, "branches": steps });
         world.post("/v1/transactions", &body).await;

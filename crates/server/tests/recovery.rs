@@ -18,7 +18,7 @@ use crate::{
     pauses::Pauses,
     protocols::{AMPLE, Bank},
     requests::World,
-    steps::{over, state, step},
+    steps::{over, patient_step, state},
 };
 
 /// More than are finished at once.
@@ -105,11 +105,12 @@ async fn leaves_the_unclear_one(is_open: bool) {
 #[tokio::test]
 async fn only_an_older_node_may_have_called_a_step_before_its_turn() {
     let (world, service) = over(|_| (503, json!("later"))).await;
-    let mut uses = step("pay");
+    let mut uses = patient_step("pay");
     uses["do"] = json!("POST /pay/{{book.id}}");
-    let branches = [("o1", step("pay"), "in-doubt"), ("o2", uses, "waiting")];
+    let branches = [("o1", patient_step("pay"), "in-doubt"), ("o2", uses, "waiting")];
     for (gid, second, _) in &branches {
-        let body = json!({ "gid": gid, "wait": "none", "branches": [step("book"), second] });
+        let body =
+            json!({ "gid": gid, "wait": "none", "branches": [patient_step("book"), second] });
         world.post("/v1/transactions", body).await;
     }
     service.hears(2).await;

@@ -16,6 +16,13 @@ pub fn step(name: &str) -> Json {
         "retry": { "first_ms": 20 }, "undo_retry": { "first_ms": 20 } })
 }
 
+/// A step that may fail for as long as a test takes, also on a busy machine.
+pub fn patient_step(name: &str) -> Json {
+    let mut step = step(name);
+    step["retry"] = json!({ "first_ms": 20, "cap_ms": 200, "attempts": 1000 });
+    step
+}
+
 pub fn tell() -> Json {
     json!({ "name": "tell", "resource": "svc", "kind": "deliver",
         "message": { "type": "order.placed", "data": { "booking": "{{book.id}}" } } })
@@ -421,7 +428,7 @@ async fn one_word_is_said_to_many() {
 async fn a_running_transaction_is_listed_once() {
     let (world, service) = over(|_| (503, json!("later"))).await;
     world.post("/v1/transactions", json!({ "gid": "o1", "open": true })).await;
-    let body = json!({ "gid": "o2", "wait": "none", "branches": [step("book")] });
+    let body = json!({ "gid": "o2", "wait": "none", "branches": [patient_step("book")] });
     world.post("/v1/transactions", body).await;
     service.hears(1).await;
     for (state, shown) in [
