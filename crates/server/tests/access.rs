@@ -148,7 +148,7 @@ async fn a_token_without_payloads_sees_states_on_every_route() {
     let branches = json!([step("done"), step("refused")]);
     let input = json!({ "card": CARD });
     let direct = json!({ "gid": "a", "wait": "none", "input": input, "branches": branches });
-    ok(&world, "POST /v1/transactions", direct).await;
+    send(&world, "root", "POST /v1/transactions", direct).await.assert_has_begun();
     let mut refused = step("refused");
     refused["do"]["body"] = json!("{{input.card}}");
     ok(&world, "PUT /v1/sagas/a", json!({ "name": "a", "version": 1, "branches": [refused] }))

@@ -241,7 +241,7 @@ async fn a_transaction_holds_its_locks_until_it_has_ended() {
             "branches": [branch] })
     };
     let first = world.post("/v1/transactions", begin("first", json!(["b", "a", "b"]))).await;
-    assert_eq!(first.status, 202, "{}", first.body);
+    first.assert_has_begun();
     let shown = world.get("/v1/transactions/first").await.body;
     assert_eq!(shown["locks"], json!(["a", "b"]), "{shown}");
     let second = begin("second", json!(["b"]));

@@ -55,6 +55,14 @@ impl Answer {
     pub fn code(&self) -> &str {
         self.body["code"].as_str().unwrap_or_default()
     }
+
+    /// For a transaction that is sent with `wait: none`, and may abort by itself. On a busy node,
+    /// it can do so before the response.
+    #[track_caller]
+    pub fn assert_has_begun(&self) {
+        let has_aborted = self.body["transaction"]["outcome"] == "aborted";
+        assert!(self.status.is_success() || has_aborted, "{}", self.body);
+    }
 }
 
 impl World {

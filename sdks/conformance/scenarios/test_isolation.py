@@ -106,7 +106,9 @@ def test_an_undo_counts_after_its_row_lock(node, servers, service, shop, name):
         rival.execute(lock)
         rival.execute(f"INSERT INTO entry VALUES ('{name}', 1)")
         request = {"gid": name, "wait": "none", "branches": [done, refused]}
-        node.http.post("/v1/transactions", json=request).raise_for_status()
+        started = node.http.post("/v1/transactions", json=request)
+        # On a busy node, the refusal can come before the response.
+        assert started.is_success or started.json()["code"] == "service_refused", started.text
         eventually(lambda: shop.is_waiting(lock))
         db.commit()
     assert node.ended(name)["state"] == "aborted"

@@ -66,6 +66,14 @@ func must[T any](value T, err error) T {
 	return value
 }
 
+// mustStart takes the result of starting a run that is meant to abort. On a busy node, a quick
+// worker can abort the run before the response.
+func mustStart(gid string, err error) {
+	if !is[*handfast.AbortedError](err) {
+		must(gid, err)
+	}
+}
+
 func createDatabase(resource, variable string) *server {
 	first, _, _ := strings.Cut(os.Getenv(variable), ",")
 	if first == "" {

@@ -95,7 +95,7 @@ func TestAnOutputTravelsAsItsJSON(t *testing.T) {
 			}, nil, charge)
 		lines := serve()
 		for _, gid := range []string{name + "a", name + "b"} {
-			must(saga.Start(t.Context(), hf, gid, order{}))
+			mustStart(saga.Start(t.Context(), hf, gid, order{}))
 			postgres.expect(t, gid, "aborted")
 		}
 		check(t, charges.Load() == 2 && len(received) == 4, charges.Load(), len(received))
@@ -128,7 +128,7 @@ func TestAnUnreadableOutputIsRecordedAndItsUndoWaitsForAnOperator(t *testing.T) 
 	node.Worker(t, config, saga)
 	_, err := saga.Run(t.Context(), hf, name+"a", order{[]string{"book"}})
 	check(t, err == nil, err)
-	must(saga.Start(t.Context(), hf, name, order{}))
+	mustStart(saga.Start(t.Context(), hf, name, order{}))
 	postgres.expect(t, name, "aborting")
 	found := lines.takeWarnings("`card` cannot be read")
 	check(t, len(found) == 1, found)

@@ -140,7 +140,7 @@ func TestWhatDoesNotFitLeavesAWorkerNothingToUndo(t *testing.T) {
 		handfast.AddBranch[int](output, wait))
 	node.Worker(t, quietWorker, item, output)
 
-	must(item.Start(t.Context(), hf, itemName, order{[]string{"book"}}))
+	mustStart(item.Start(t.Context(), hf, itemName, order{[]string{"book"}}))
 	must(output.Start(t.Context(), hf, outputName, order{}))
 	must(hf.Signal(t.Context(), outputName, "go", "no number"))
 	for _, gid := range []string{itemName, outputName} {

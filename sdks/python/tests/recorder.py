@@ -73,9 +73,9 @@ def ended(hf, gid):
     return hf.get(gid)["state"]
 
 
-def start_run(hf, saga, input=None):
+def start_run(hf, saga, input=None, gid=None):
     """The gid of a new run. On a busy node, a quick worker can abort it before the response."""
     try:
-        return hf.start_saga(saga, input).gid
+        return hf.start_saga(saga, input, gid).gid
     except Aborted as aborted:
         return aborted.gid

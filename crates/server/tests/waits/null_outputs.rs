@@ -102,7 +102,7 @@ async fn a_saga_whose_undo_needs_a_skipped_branch_runs_unless_it_must_abort() {
         let findings = world.send(put.unwrap()).await.body["findings"].to_string();
         assert!(findings.contains("output_may_be_null"), "{name}: {findings}");
         let body = json!({ "gid": name, "wait": "none" });
-        assert!(world.post(&format!("/v1/sagas/{name}:run"), body).await.status.is_success());
+        world.post(&format!("/v1/sagas/{name}:run"), body).await.assert_has_begun();
     };
     let pay = || with(step("pay"), json!({ "undo": "DELETE /{{gift.id}}" }));
     let fallback = with(step("refused"), json!({ "on_refusal": "continue" }));

@@ -79,7 +79,8 @@ async fn too_early_is_no_acceptance() {
         _ => (200, Json::Null),
     };
     let (world, service) = over(first_too_early).await;
-    start(&world, "t", json!([ship()])).await;
+    let body = json!({ "gid": "t", "wait": "none", "branches": [ship()] });
+    world.post("/v1/transactions", body).await.assert_has_begun();
     ended(&world, "t", "committed").await;
     assert_eq!(service.calls().len(), 2);
 }

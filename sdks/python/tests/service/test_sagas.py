@@ -16,7 +16,7 @@ import pydantic
 import pytest
 from beds import Sqlite, add, credit, install, source_of
 from fastapi import FastAPI
-from recorder import ended, eventually
+from recorder import ended, eventually, start_run
 
 import handfast.fastapi
 from handfast import (
@@ -188,8 +188,7 @@ def test_asyncio_with_models_failures_and_a_second_database(database, tmp_path, 
     def play(gid, amount):
         seen.clear()
         test.calls.clear()
-        test.hf.start_saga(saga, {"amount": Decimal(amount)}, gid)
-        return test.settle(gid)
+        return test.settle(start_run(test.hf, saga, {"amount": Decimal(amount)}, gid))
 
     test.fail(book, OSError(), times=3, after_work=True)
     assert play("a", "12345678901234567890.10")["state"] == "committed"

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import flask
 import pytest
 from beds import Sqlite, install
-from recorder import eventually
+from recorder import eventually, start_run
 from test_sagas import examples
 
 from handfast import Forbidden, Handfast, Refused, Saga
@@ -167,5 +167,5 @@ def test_the_fixture_serves_a_route_and_its_successor_and_skips_time(handfast_sa
     test.advance("3d")
     assert [test.settle(gid)["reason"]["code"] for gid in ("old", "new")] == ["wait_timeout"] * 2
     test.fail(charge, Refused("declined"))
-    assert test.settle(test.hf.start_saga(new).gid)["reason"]["body"] == "declined"
+    assert test.settle(start_run(test.hf, new))["reason"]["body"] == "declined"
     assert test.calls[5:] == ["refund", "refund", "charge", "refund"]

@@ -257,7 +257,7 @@ def test_a_function_is_cancelled_with_the_reason(hf, saga, reason, is_async):
     timeout = 0.1 if reason == "timeout" else None
     saga.external(awaits if is_async else blocks, name="slow", timeout=timeout, **ONCE)
     with hf.worker(saga, grace=0) as worker:
-        run = hf.start_saga(saga)
+        run = hf.get_run(start_run(hf, saga))
         assert began.wait(PATIENCE)
         if reason == "aborted":
             run.cancel("not wanted")

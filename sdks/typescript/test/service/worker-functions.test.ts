@@ -76,7 +76,7 @@ test("an undo that returns a list of promises is done only when all of them are"
     })
     .external("ship", { do: () => Promise.reject(new Refusal("no")) });
   await node.worker(order, QUIET);
-  await node.client.startSaga(order, { gid: "promises", input: {} });
+  await gidOf(node.client.startSaga(order, { gid: "promises", input: {} }));
   assert.equal((await node.settle("promises")).state, "aborted");
   assert.equal(refunded.length, 1);
 });
@@ -177,7 +177,7 @@ test("an undo can be a method of a class", async () => {
   }
   const order = saga("method", V1).external("charge", new Charge());
   await node.worker(order, QUIET);
-  await node.client.startSaga(order, { gid: "method", input: {} });
+  await gidOf(node.client.startSaga(order, { gid: "method", input: {} }));
   assert.equal((await node.settle("method")).state, "aborted");
   assert.deepEqual(books, ["refund"]);
 });

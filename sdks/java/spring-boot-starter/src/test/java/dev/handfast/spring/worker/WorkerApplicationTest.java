@@ -110,8 +110,10 @@ class WorkerApplicationTest {
     Mailer mailer;
     try (var context = application.run()) {
       mailer = context.getBean(Mailer.class);
-      Run run = new Application().bounce(null).submit(node.client(), "bounce-1", new Letter("x"));
-      assertThrows(AbortedException.class, run::await);
+      Saga<Letter> bounce = new Application().bounce(null);
+      assertThrows(
+          AbortedException.class,
+          () -> bounce.submit(node.client(), "bounce-1", new Letter("x")).await());
     }
     assertEquals(List.of("undone", "told"), mailer.after);
     assertEquals(List.of("do send", "undo send", "do tell"), mailer.hooked);

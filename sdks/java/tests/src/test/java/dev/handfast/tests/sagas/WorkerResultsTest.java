@@ -89,8 +89,8 @@ class WorkerResultsTest extends WorkerTestBase {
 
     assertEquals("charged 19.90", Run.of(hf, "order-1").output(charge));
     node.worker(order);
-    Run declined = order.submit(hf, name, new Payment("other", BigDecimal.ONE));
-    var aborted = assertThrows(AbortedException.class, declined::await);
+    Payment other = new Payment("other", BigDecimal.ONE);
+    var aborted = assertThrows(AbortedException.class, () -> order.submit(hf, name, other).await());
     assertEquals(Optional.of("{\"why\":\"declined\"}"), aborted.body());
     assertEquals("aborted", node.settle(name));
     assertEquals(List.of(seen.get(0), seen.get(0)), seen);

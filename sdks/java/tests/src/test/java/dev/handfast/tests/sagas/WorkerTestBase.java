@@ -38,8 +38,13 @@ abstract class WorkerTestBase {
   final CompletableFuture<Void> begun = new CompletableFuture<>();
   final CompletableFuture<Void> released = new CompletableFuture<>();
 
+  /** On a busy node, a quick worker can abort the run before the response. */
   Run submit() {
-    return saga.submit(hf, name, new Job(List.of(1, 2)));
+    try {
+      return saga.submit(hf, name, new Job(List.of(1, 2)));
+    } catch (AbortedException early) {
+      return Run.of(hf, name);
+    }
   }
 
   /** Runs the saga in a new worker until its last undo. */
