@@ -236,12 +236,13 @@ async fn a_transaction_holds_its_locks_until_it_has_ended() {
     let world = World::new(&[("resources.svc.url", service.url.as_str())]);
     let begin = |gid: &str, locks: Json| {
         let branch = json!({ "name": "b", "resource": "svc", "kind": "step",
-            "do": "POST /do", "undo": "POST /undo", "retry": { "first_ms": 10, "cap_ms": 20 } });
+            "do": "POST /do", "undo": "POST /undo",
+            "retry": { "first_ms": 10, "cap_ms": 20, "attempts": 1000 } });
         json!({ "gid": gid, "locks": locks, "wait": "none", "lock_wait_ms": 50,
             "branches": [branch] })
     };
     let first = world.post("/v1/transactions", begin("first", json!(["b", "a", "b"]))).await;
-    first.assert_has_begun();
+    assert_eq!(first.status, 202, "{}", first.body);
     let shown = world.get("/v1/transactions/first").await.body;
     assert_eq!(shown["locks"], json!(["a", "b"]), "{shown}");
     let second = begin("second", json!(["b"]));

@@ -51,7 +51,7 @@ async fn after_an_accepted_loss_nothing_is_called_until_an_operator_says_so() {
     ends(&world, "s1", "committed").await;
     assert_eq!(service.calls().last().map(String::as_str), Some("do POST /pay"));
     // What begins after the loss is not concerned.
-    let body = json!({ "gid": "s2", "branches": [patient_step("book")] });
+    let body = json!({ "gid": "s2", "branches": [step("book")] });
     let new = world.post("/v1/transactions", body).await;
     assert_eq!(new.body["outcome"], "committed", "{}", new.body);
     assert_ne!(new.body["branches"], Json::Null);

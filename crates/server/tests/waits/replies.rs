@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::{Value as Json, json};
 
-use super::{DAY_MS, advance, ended, expect, over, receipt, start, tell, waiting, with};
+use super::{DAY_MS, advance, begin, ended, expect, over, receipt, start, tell, waiting, with};
 use crate::{service::Heard, steps::step};
 
 fn ship() -> Json {
@@ -79,8 +79,7 @@ async fn too_early_is_no_acceptance() {
         _ => (200, Json::Null),
     };
     let (world, service) = over(first_too_early).await;
-    let body = json!({ "gid": "t", "wait": "none", "branches": [ship()] });
-    world.post("/v1/transactions", body).await.assert_has_begun();
+    expect(&begin(&world, "t", json!([ship()])).await, 200, "");
     ended(&world, "t", "committed").await;
     assert_eq!(service.calls().len(), 2);
 }
