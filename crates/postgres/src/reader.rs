@@ -128,7 +128,8 @@ impl Reader {
 
     fn error(&self, trouble: Trouble) -> LogError {
         match trouble {
-            Trouble::Deposed | Trouble::Interrupted => self.tenure.end(trouble),
+            Trouble::Deposed => self.tenure.end_as_deposed(),
+            Trouble::Interrupted => self.tenure.end(trouble),
             _ => self.tenure.database().error(trouble),
         }
     }

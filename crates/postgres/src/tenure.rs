@@ -11,7 +11,7 @@ use std::{
 use handfast_core::share::Blocks;
 use handfast_log::LogError;
 use handfast_storage::{Collection, LogName, Part, StoreName};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{clock::Clock, database::Database, link::Wait, progress::Progress, trouble::Trouble};
 
@@ -81,6 +81,7 @@ struct Shared {
     patience: Option<Duration>,
     has_ended: AtomicBool,
     state: Mutex<State>,
+    loss_check: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -123,8 +124,8 @@ impl Tenure {
         patience: Option<Duration>,
         role: Role,
     ) -> Self {
-        let (database, (has_ended, state)) = (database.clone(), Default::default());
-        Self(Arc::new(Shared { database, epoch, role, patience, has_ended, state }))
+        let (database, (has_ended, state, loss_check)) = (database.clone(), Default::default());
+        Self(Arc::new(Shared { database, epoch, role, patience, has_ended, state, loss_check }))
     }
 
     pub(crate) fn is_spread(&self) -> bool {
@@ -215,6 +216,18 @@ impl Tenure {
         let end = self.0.state.lock().end.get_or_insert(reason).clone();
         self.0.has_ended.store(true, Relaxed);
         self.database().error(end)
+    }
+
+    /// Ends it after the store has refused its epoch. The mark of a loss causes that refusal too,
+    /// so a writer that is setting the mark goes first, and ends the tenure with the true reason.
+    pub(crate) fn end_as_deposed(&self) -> LogError {
+        let _loss_check = self.lock_loss_check();
+        self.end(Trouble::Deposed)
+    }
+
+    /// A writer holds this lock while it asks the store about a loss, and acts on the answer.
+    pub(crate) fn lock_loss_check(&self) -> MutexGuard<'_, ()> {
+        self.0.loss_check.lock()
     }
 
     /// A wait that ends with the tenure.

@@ -223,7 +223,11 @@ impl Writer {
             // It may be a former primary, so every other host gets its turn first.
             behind += usize::from(matches!(trouble, Trouble::Behind(_)));
             if behind == tenure.database().host_count() {
+                let _loss_check = tenure.lock_loss_check();
                 (trouble, behind) = (self.judge_loss(trouble, tenure.wait(within)), 0);
+                if matches!(trouble, Trouble::Final { .. }) {
+                    return Err(tenure.end(trouble));
+                }
             }
             match &trouble {
                 Trouble::Passing(_)
@@ -231,9 +235,8 @@ impl Writer {
                 | Trouble::Refused { .. }
                 | Trouble::Behind(_) => {}
                 Trouble::Silent(_) => within = ANSWER_WITHIN_MAX.min(2 * within),
-                Trouble::Final { .. } | Trouble::Deposed | Trouble::Interrupted => {
-                    return Err(tenure.end(trouble));
-                }
+                Trouble::Deposed => return Err(tenure.end_as_deposed()),
+                Trouble::Final { .. } | Trouble::Interrupted => return Err(tenure.end(trouble)),
             }
             if tenure.patience().is_some_and(|patience| began.elapsed() >= patience) {
                 return Err(tenure.end(trouble));

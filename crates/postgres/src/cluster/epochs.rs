@@ -46,7 +46,8 @@ fn write(tenure: &Tenure, sql: &str, args: &[Arg<'_>]) -> Result<Vec<Row>, LogEr
     tenure.availability()?;
     let (database, wait) = (tenure.database(), tenure.wait(ANSWER_WITHIN));
     database.pooled(|link| link.query(sql, args, wait)).map_err(|trouble| match trouble {
-        Trouble::Deposed | Trouble::Interrupted => tenure.end(trouble),
+        Trouble::Deposed => tenure.end_as_deposed(),
+        Trouble::Interrupted => tenure.end(trouble),
         _ => passing(database, &trouble),
     })
 }
