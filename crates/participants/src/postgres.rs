@@ -189,7 +189,7 @@ impl Participant for Postgres {
     }
 
     fn abort_session(&self, branch: BranchId, proof: Proof) -> Pending<'_, Ack> {
-        Box::pin(self.finish(async move |session: &Session| session.bar(&branch, &proof).await))
+        Box::pin(async move { self.bar(&branch, &proof).await })
     }
 
     fn leasing(&self) -> Option<&dyn crate::leasing::Leasing> {

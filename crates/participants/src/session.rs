@@ -8,9 +8,10 @@
 use std::{fmt::Display, time::Duration};
 
 use handfast_core::vote::{Ack, Cause, Refusal};
+use tokio::time::sleep;
 
 use crate::{
-    Finding, Level, Prepared,
+    Finding, Level, Prepared, Unreachable,
     refusal::{NOT_PREPARED, WRONG_WORK, refusal},
 };
 
@@ -20,6 +21,26 @@ pub(crate) const SESSION_MAX: Duration = Duration::from_secs(3600);
 
 /// The answer to an abort while the application holds the branch, and may not be cut off.
 pub(crate) const HELD: Ack = Ack::InProgress(250);
+
+/// The pauses of [`await_own_rollback`], which add up to 100 ms.
+const ROLLBACK_PAUSES_MS: [u64; 4] = [5, 15, 30, 50];
+
+/// Gives an application a moment to leave an aborted branch, before its connection is ended.
+///
+/// An application often learns of an abort just as the node does, from a refused step or a failed
+/// call. A server cannot check a connection's branch and end that connection in one step. So
+/// without this wait, the node could end a connection that is already back in its pool.
+pub(crate) async fn await_own_rollback<F: Future<Output = Result<bool, Unreachable>>>(
+    has_branch: impl Fn() -> F,
+) -> Result<(), Unreachable> {
+    for pause_ms in ROLLBACK_PAUSES_MS {
+        if !has_branch().await? {
+            break;
+        }
+        sleep(Duration::from_millis(pause_ms)).await;
+    }
+    Ok(())
+}
 
 /// Why `begin` fails. MariaDB and MySQL cut such a message at a comma.
 pub(crate) const ELSEWHERE: &str = "Handfast: this connection leads to another server or database \

@@ -4,7 +4,10 @@
 mod mysql;
 mod postgres;
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::mpsc,
+    time::{Duration, Instant},
+};
 
 use handfast_core::{
     id::BranchId,
@@ -176,6 +179,28 @@ async fn an_abort_ends_a_paused_application(shop: &impl Shop) {
     assert!(app.all(&sql.prepare).await.is_err());
 }
 
+async fn an_abort_spares_an_application_that_rolls_back(shop: &impl Shop) {
+    shop.allow_ending().await;
+    let db = shop.bed().participant(2);
+    let (id, sql, mut app) = working(shop, &*db, 10 * AMPLE).await;
+    // A paused clock stands still while a blocking task runs, so the application is never too slow.
+    let (clock_holder, dropped) = mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || dropped.recv());
+    tokio::time::pause();
+    let (ack, ()) = tokio::join!(db.abort_session(id, Proof::default()), async {
+        // Far more round trips than the abort needs to end a connection.
+        for _ in 0..1_000 {
+            app.send(&shop.add(1)).await.unwrap();
+        }
+        app.all(&sql.rollback).await.unwrap();
+        tokio::time::resume();
+        drop(clock_holder);
+    });
+    assert_eq!(ack, Ack::Finished);
+    is_untouched(shop, &*db).await;
+    app.send(&shop.add(2)).await.unwrap();
+}
+
 async fn the_database_ends_a_paused_application(shop: &impl Shop) {
     let db = shop.bed().participant(2);
     let (_, sql, mut app) = working(shop, &*db, Duration::from_secs(3)).await;
@@ -274,6 +299,7 @@ macro_rules! cases {
             nothing_begins_after_an_abort
             a_late_prepare_is_rolled_back
             an_abort_ends_a_paused_application
+            an_abort_spares_an_application_that_rolls_back
             the_database_ends_a_paused_application
             a_rollback_leaves_the_connection_as_it_was
             another_database_is_refused

@@ -54,7 +54,7 @@ func withRequest(t *testing.T, url string, use func(*http.Request)) (gid string,
 	}
 	_, err = postgres.inSession(t.Context(), gid, block)
 	if err != nil {
-		// After a service's abort, the node may end the connection just as it returns to the pool.
+		// If this process stalls, the node may end the connection just as it returns to the pool.
 		postgres.pool.SetMaxIdleConns(0)
 		postgres.pool.SetMaxIdleConns(2)
 	}

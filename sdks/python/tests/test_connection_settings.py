@@ -4,6 +4,7 @@ import pytest
 from libraries import OWN_CONNECTIONS, done, entered, over, row_of
 
 from handfast import Aborted
+from handfast._local import connection_settings
 
 pytestmark = pytest.mark.anyio
 
@@ -52,5 +53,25 @@ async def test_an_abort_after_the_prepare_loses_no_setting_without_a_warning(app
             await app.insert()
             await done(tx.add({"name": "no", "resource": "db", "sql": [["DO missing()"]]}))
     assert (app.ended(), app.has()) == ("aborted", False)
-    # The node ends the connection, perhaps before the SDK has read its settings.
+    # If this process stalls, the node ends the connection before the SDK has read its settings.
     assert (await state_of(app) == before) != ("may lack" in caplog.text)
+
+
+@over(OWN_CONNECTIONS)
+async def test_settings_that_the_node_ends_with_their_connection_cause_a_warning(
+    app, before, caplog, monkeypatch
+):
+    read, ends = connection_settings._read, []
+
+    def read_after_the_end(driver):
+        ends.append(app.ended())
+        return read(driver)
+
+    monkeypatch.setattr(connection_settings, "_read", read_after_the_end)
+    with pytest.raises(Aborted):
+        async with app.joined() as tx:
+            await app.insert()
+            await done(tx.add({"name": "no", "resource": "db", "sql": [["DO missing()"]]}))
+    assert ends == ["aborted"]
+    assert "may lack" in caplog.text
+    assert await state_of(app) != before

@@ -36,7 +36,8 @@ use crate::{
     Branch, Finding, Prepared, Preparer, SessionSql,
     refusal::{self, refusal},
     session::{
-        HELD, SESSION_MAX, gate, not_prepared, nothing_prepared, report_working, unmarked, unusable,
+        HELD, SESSION_MAX, await_own_rollback, gate, not_prepared, nothing_prepared,
+        report_working, unmarked, unusable,
     },
 };
 
@@ -198,6 +199,13 @@ impl Mysql {
     /// See [`crate::Participant::abort_session`].
     pub(super) async fn bar(&self, branch: &BranchId, proof: &Proof) -> Ack {
         self.working.remove(branch);
+        // The abort itself meets an error of this look again, and reports it.
+        let has_branch = async |session: &mut Session| {
+            Ok(xa::owner(session, branch).await.is_ok_and(|owner| owner.is_some()))
+        };
+        if let Err(why) = await_own_rollback(|| self.ask(has_branch)).await {
+            return Ack::Unknown(why.0);
+        }
         let bar = async |session: &mut Session| {
             let barred = bar(session, &self.marker, branch, proof).await;
             session.is_tainted |= session.batch(xa::UNLOCK).await.is_err();

@@ -74,8 +74,8 @@ pub(super) async fn kill(session: &mut Session, other: u64) -> Result<(), Stoppe
     kill_by_expression(session, &other.to_string()).await
 }
 
-/// Ends the session that has a branch's name lock, if any. In one statement, because between two an
-/// application can end the branch, and begin other work on its connection.
+/// Ends the session that has a branch's name lock, if any. One statement leaves an application
+/// less time than two to end the branch, and to begin other work on its connection.
 pub(super) async fn kill_owner(session: &mut Session, branch: &BranchId) -> Result<(), Stopped> {
     kill_by_expression(session, &format!("IS_USED_LOCK('{branch}')")).await
 }

@@ -33,7 +33,8 @@ use crate::{
     Branch, Finding, Prepared, Preparer, SessionSql,
     refusal::{self, refusal},
     session::{
-        HELD, SESSION_MAX, gate, not_prepared, nothing_prepared, report_working, unmarked, unusable,
+        HELD, SESSION_MAX, await_own_rollback, gate, not_prepared, nothing_prepared,
+        report_working, unmarked, unusable,
     },
 };
 
@@ -72,6 +73,20 @@ impl Postgres {
         }
         let left = within.saturating_sub(asked.elapsed());
         self.ask_anew(left, vote).await.unwrap_or_else(Prepared::lost)
+    }
+
+    /// See [`crate::Participant::abort_session`].
+    pub(super) async fn bar(&self, branch: &BranchId, proof: &Proof) -> Ack {
+        let look = format!("SELECT {}", connections_of(branch));
+        // The abort itself meets an error of this look again, and reports it.
+        let has_branch = async |session: &Session| {
+            let answers = session.client().simple_query(&look).await;
+            Ok(answers.is_ok_and(|answers| rows(&answers).next().is_some()))
+        };
+        if let Err(why) = await_own_rollback(|| self.ask(has_branch)).await {
+            return Ack::Unknown(why.0);
+        }
+        self.finish(async |session: &Session| session.bar(branch, proof).await).await
     }
 
     /// Asks on a session of the pool, and on a new one if that is dead or at an old primary.
@@ -174,8 +189,8 @@ impl Session {
         }))
     }
 
-    /// See [`crate::Participant::abort_session`].
-    pub(super) async fn bar(&self, branch: &BranchId, proof: &Proof) -> Result<Ack, Fault> {
+    /// Ends the application's connection, rolls back what it has prepared, and inserts the gate.
+    async fn bar(&self, branch: &BranchId, proof: &Proof) -> Result<Ack, Fault> {
         if !self.end_connection(branch).await? {
             return Ok(HELD);
         }
@@ -198,8 +213,8 @@ impl Session {
         // The rights are asked first, to keep errors out of the server's log.
         let end = format!(
             "SELECT CASE WHEN pg_has_role(usesysid, 'USAGE') \
-             OR pg_has_role('pg_signal_backend', 'USAGE') THEN pg_terminate_backend(pid) END \
-             FROM pg_stat_activity WHERE starts_with(application_name, '{branch}{NAME_END}')"
+             OR pg_has_role('pg_signal_backend', 'USAGE') THEN pg_terminate_backend(pid) END {}",
+            connections_of(branch)
         );
         match self.client().simple_query(&end).await.map_err(Fault::from) {
             // The application is a superuser.
@@ -221,6 +236,11 @@ impl Session {
             barred => barred.map(|()| true),
         }
     }
+}
+
+/// The end of a query for the connections of applications that work on the branch.
+fn connections_of(branch: &BranchId) -> String {
+    format!("FROM pg_stat_activity WHERE starts_with(application_name, '{branch}{NAME_END}')")
 }
 
 /// A transaction that is prepared under the id of a branch.
