@@ -86,12 +86,28 @@ class SpringCloudTest {
   @AfterAll
   static void stop() {
     if (beans != null) {
+      awaitTheEndOfAllBranches();
       beans.close();
     }
     if (node != null) {
       node.close();
     }
     ADMIN.execute("DROP DATABASE " + DATABASE + " WITH (FORCE)");
+  }
+
+  /** A prepared branch keeps the database from being dropped, even if it has locked no item. */
+  private static void awaitTheEndOfAllBranches() {
+    beans
+        .getBean(JdbcTemplate.class)
+        .execute(
+            """
+            SET LOCAL statement_timeout = '60s';
+            DO $$ BEGIN
+              WHILE EXISTS (SELECT FROM pg_prepared_xacts WHERE database = current_database()) LOOP
+                PERFORM pg_sleep(0.01);
+              END LOOP;
+            END $$\
+            """);
   }
 
   @BeforeEach
