@@ -1,20 +1,22 @@
 //! The types of the HTTP API, as JSON. `/openapi.json` describes them.
 //!
-//! They use no other types of Handfast, so that an internal change never changes the API.
+//! This crate is for users, who get it as `handfast_client::wire`. Its types use no other types of
+//! Handfast, so that an internal change never changes the API.
 
 use serde::{Deserialize, Serialize};
 
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
+mod acknowledgement;
 mod audit;
 #[cfg(feature = "axum")]
 pub mod axum;
 mod backup;
 mod branch;
+mod bulk;
 mod cluster;
 mod config;
-mod details;
 mod dry_run;
 mod event;
 mod event_store;
@@ -28,6 +30,7 @@ mod items;
 pub mod join;
 mod key;
 mod labels;
+mod list;
 mod lock;
 mod login;
 mod loss;
@@ -41,7 +44,7 @@ mod overview;
 mod projection;
 mod raw_json;
 mod read_events;
-mod receipt;
+mod released;
 mod responses;
 mod restart;
 mod retry;
@@ -51,18 +54,20 @@ mod search;
 mod service;
 mod session;
 mod snapshot;
+mod step_failures;
 mod subject;
 pub mod template;
 mod transaction;
 mod wait;
 mod work;
 
+pub use acknowledgement::*;
 pub use audit::*;
 pub use backup::*;
 pub use branch::fields::Branch;
+pub use bulk::*;
 pub use cluster::*;
 pub use config::*;
-pub use details::*;
 pub use dry_run::*;
 pub use event::*;
 pub use event_store::*;
@@ -73,6 +78,7 @@ pub use isolation::*;
 pub use items::*;
 pub use key::*;
 pub use labels::*;
+pub use list::*;
 pub use lock::*;
 pub use login::*;
 pub use loss::*;
@@ -83,7 +89,7 @@ pub use overview::*;
 pub use projection::*;
 pub use raw_json::*;
 pub use read_events::ReadEvents;
-pub use receipt::{Receipt, ReceiptStatus};
+pub use released::*;
 pub use responses::*;
 pub use restart::*;
 pub use retry::{Retry, duration_ms};
@@ -93,6 +99,7 @@ pub use search::*;
 pub use service::*;
 pub use session::*;
 pub use snapshot::*;
+pub use step_failures::*;
 pub use subject::*;
 pub use transaction::*;
 pub use wait::*;
@@ -100,9 +107,10 @@ pub use work::*;
 
 /// A transaction to run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = BeginTransaction))]
 #[serde(deny_unknown_fields)]
-pub struct BeginTransaction {
+#[non_exhaustive]
+pub struct TransactionRequest {
     /// The caller's name for the transaction: 1 to 64 letters, digits and `. _ - :`. The same gid
     /// with the same content is the same transaction, and gets the same answer. If absent, the node
     /// creates one.
@@ -181,6 +189,12 @@ pub struct BeginTransaction {
     /// 1 to 64 branches with different names. An open transaction may begin without any.
     #[serde(default)]
     pub branches: Vec<Branch>,
+    /// At most 8 texts of up to 256 bytes by which the transaction can be found, with names like a
+    /// branch's. They are not templates. Each replaces the definition's label of its name, and an
+    /// empty one is left out. A repeated request keeps the labels of the first.
+    #[serde(default, deserialize_with = "labels::read_labels")]
+    #[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub labels: std::collections::BTreeMap<String, String>,
 }
 
 /// How commit or abort is decided.
@@ -317,6 +331,7 @@ pub struct Problem {
     pub retryable: bool,
     /// The transaction, if the problem is its outcome: for example, that it was aborted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<TransactionView>))]
     pub transaction: Option<Box<Transaction>>,
     /// Who holds the lock, if the problem is that it is held.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -32,6 +32,9 @@ pub struct Identity {
     /// When the JWT of a caller who has signed on expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at_ms: Option<u64>,
+    /// True if the node runs with `serve --dev`, and otherwise absent. Only `GET /v1/login` has it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dev: bool,
 }
 
 /// How a browser signs in at the issuer. All is absent if it cannot.

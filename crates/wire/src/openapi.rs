@@ -9,13 +9,9 @@ use utoipa::{
 };
 
 use super::{
-    Branch, Call, Expect, KeyOp, LockMode, Permits, RawJson, Receipt, ReceiptStatus, Require,
-    ResponseRule, Retry, Scan, ShardOp, Statement, StatementOptions,
-    branch::fields::Read,
-    receipt::{WrittenReceipt, WrittenStatus},
-    retry::WithUnits,
-    service::Whole,
-    wait::WithReason,
+    Acknowledgement, AcknowledgementStatus, Branch, Call, Expect, KeyOp, LockMode, Permits,
+    RawJson, Receipt, ReceiptStatus, Require, ResponseRule, Retry, Scan, ShardOp, Statement,
+    StatementOptions, branch::fields::Read, retry::WithUnits, service::Whole, wait::WithReason,
 };
 
 fn text(description: &str) -> Object {
@@ -89,19 +85,19 @@ impl ToSchema for Branch {
 
 impl PartialSchema for Receipt {
     fn schema() -> RefOr<Schema> {
-        WrittenReceipt::schema()
+        Acknowledgement::schema()
     }
 }
 
 impl ToSchema for Receipt {
     fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        WrittenReceipt::schemas(schemas);
+        Acknowledgement::schemas(schemas);
     }
 }
 
 impl PartialSchema for ReceiptStatus {
     fn schema() -> RefOr<Schema> {
-        WrittenStatus::schema()
+        AcknowledgementStatus::schema()
     }
 }
 

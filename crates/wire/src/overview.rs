@@ -152,6 +152,7 @@ pub struct Concern {
     pub examples: Vec<String>,
     /// Selects exactly these transactions, in a list or a bulk command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<crate::TransactionFilter>))]
     pub filter: Option<ListFilter>,
 }
 

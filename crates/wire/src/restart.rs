@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{BulkDone, ListFilter, not_null};
+use super::{BulkDone, TransactionFilter, not_null};
 
 /// Runs an aborted saga again as its next try, with the same input and labels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,12 +55,12 @@ pub struct Restarted {
 
 /// Restarts many aborted runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = BulkRestart))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
-pub struct BulkRestart {
+pub struct BulkRestartRequest {
     /// The transactions among which the aborted runs are restarted.
-    pub filter: ListFilter,
+    pub filter: TransactionFilter,
     /// Why; kept with the aborted runs.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,

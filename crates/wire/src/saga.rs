@@ -1,7 +1,6 @@
 //! Sagas: transactions that are defined once, and run with an input.
 
 mod read;
-mod write;
 
 use std::collections::BTreeMap;
 
@@ -11,14 +10,16 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{
-    AckWhen, Branch, FindingLevel, Labels, Responses, Retry, Wait, not_null, wait::is_zero,
+    AckWhen, Branch, FailingStep, FindingLevel, Labels, Responses, Retry, Wait,
+    labels::read_labels, not_null, wait::is_zero,
 };
 
 /// The definition of a saga. A version never changes.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = SagaDefinition))]
 #[serde(deny_unknown_fields, from = "read::ReadDefinition")]
-pub struct SagaDefinition {
+#[non_exhaustive]
+pub struct Definition {
     /// The name: 1 to 64 letters, digits and `. _ -`.
     pub name: String,
     /// The version, from 1. Other content needs another version.
@@ -30,6 +31,10 @@ pub struct SagaDefinition {
     /// refer to anything outside of itself. If absent, any object is accepted.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub input: Option<serde_json::Value>,
+    /// At most 8 texts by which a run can be found, with names like a branch's. They can contain
+    /// `{{input.field}}` and `{{gid}}`. A missing, null or empty value leaves its label out.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
     /// `serializable` isolates the branches that prepare, as in a transaction. Steps and deliveries
     /// are not isolated. A saga cannot be a `snapshot`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -63,22 +68,6 @@ pub struct SagaDefinition {
     pub branches: Vec<Branch>,
 }
 
-impl SagaDefinition {
-    /// The labels of its runs, as templates over `input` and `gid`.
-    pub fn labels(&self) -> &Labels {
-        static NONE: Labels = Labels::new();
-        self.defaults.as_ref().map_or(&NONE, |defaults| &defaults.labels)
-    }
-
-    /// Replaces the labels. They are kept inside `defaults`, so assign that field first.
-    pub fn set_labels(&mut self, labels: Labels) {
-        if labels != *self.labels() {
-            self.defaults.get_or_insert_default().labels = labels;
-            self.defaults.take_if(|defaults| *defaults == Defaults::default());
-        }
-    }
-}
-
 /// The defaults of a saga's branches. A branch overrides single fields and single rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
@@ -104,10 +93,10 @@ pub struct Defaults {
     /// step is stored here.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub steps: BTreeMap<String, StepOptions>,
-    /// The definition's `labels`. Programs write [`SagaDefinition`] with all of its fields, so it
-    /// cannot get another.
+    /// Backs `SagaDefinition::labels`, a released method of a struct that can get no field. It is
+    /// empty in a [`Definition`].
     #[serde(skip)]
-    labels: Labels,
+    pub(crate) released_labels: Labels,
 }
 
 /// The options in which one step differs from its saga's defaults.
@@ -160,16 +149,24 @@ pub enum Compensation {
 
 /// A definition as the node stores it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
-pub struct Saga {
+#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = Saga))]
+#[non_exhaustive]
+pub struct StoredDefinition {
     /// The definition, as it was applied.
-    pub definition: SagaDefinition,
+    pub definition: Definition,
     /// The findings of lint. They are only warnings, because a definition with errors is not
     /// stored.
     #[serde(default)]
     pub findings: Vec<SagaFinding>,
     /// When this version was first applied, in milliseconds since 1970.
     pub applied_at_ms: u64,
+}
+
+impl StoredDefinition {
+    /// A version that was first applied at `applied_at_ms`.
+    pub fn new(definition: Definition, findings: Vec<SagaFinding>, applied_at_ms: u64) -> Self {
+        Self { definition, findings, applied_at_ms }
+    }
 }
 
 /// A saga in a list.
@@ -189,9 +186,10 @@ pub struct SagaLine {
 
 /// Runs a saga. The answer is the transaction, as for a transaction without a saga.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = RunSaga))]
 #[serde(deny_unknown_fields)]
-pub struct RunSaga {
+#[non_exhaustive]
+pub struct RunRequest {
     /// The gid of the transaction; if absent, the node creates one.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub gid: Option<String>,
@@ -208,6 +206,11 @@ pub struct RunSaga {
     /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ack: Option<AckWhen>,
+    /// At most 8 texts of up to 256 bytes by which the transaction can be found, with names like a
+    /// branch's. They are not templates. Each replaces the definition's label of its name, and an
+    /// empty one is left out. A repeated request keeps the labels of the first.
+    #[serde(default, deserialize_with = "read_labels", skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
 }
 
 /// A part of an input that does not fit its schema.
@@ -244,8 +247,9 @@ pub struct SagaFinding {
 
 /// Where the runs of a saga are now, and how the last ones were decided.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
-pub struct SagaRuns {
+#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = SagaRuns))]
+#[non_exhaustive]
+pub struct RunCounts {
     /// The name of the saga.
     pub name: String,
     /// When the runs were counted, in milliseconds since 1970.
@@ -257,6 +261,10 @@ pub struct SagaRuns {
     /// Which open runs are not counted, because a node of the cluster is away.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unchecked: Vec<String>,
+    /// The calls that have failed among the last 200 runs that had a failure, the most frequent
+    /// first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing_steps: Vec<FailingStep>,
 }
 
 /// The decided runs that are counted: those that changed last, of all versions together.

@@ -7,12 +7,15 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{BranchKind, Decide, Outcome, Responses, Skipped, State, Waiting, WithoutOutput};
+use super::{
+    BranchKind, Decide, Outcome, Responses, Skipped, State, StepFailure, Waiting, WithoutOutput,
+};
 
 /// The current state of a transaction.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
-pub struct Transaction {
+#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = Transaction))]
+#[non_exhaustive]
+pub struct TransactionView {
     /// The gid of the transaction.
     pub gid: String,
     /// The outcome, as far as it is known.
@@ -78,6 +81,53 @@ pub struct Transaction {
     /// The events of the transaction, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timeline: Vec<TimelineEntry>,
+    /// The labels, by their names. Only a `GET` returns them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// The last failure of each branch and verb, even if the call has succeeded since. Only a `GET`
+    /// returns them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub step_failures: Vec<StepFailure>,
+    /// The gid of the aborted run that was restarted as this one. Only a `GET` returns it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restart_of: Option<String>,
+    /// The gid under which an operator has restarted this aborted run. That try may commit. Only a
+    /// `GET` returns it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restarted_as: Option<String>,
+}
+
+impl TransactionView {
+    /// A transaction of which nothing else is known.
+    pub fn new(gid: String, outcome: Outcome, state: State) -> Self {
+        Self {
+            gid,
+            outcome,
+            state,
+            saga: None,
+            decide: Decide::Log,
+            stuck: false,
+            waiting: Vec::new(),
+            past_no_return: false,
+            reason: None,
+            decided_at_ms: None,
+            deadline_at_ms: None,
+            asking: None,
+            locks: Vec::new(),
+            input: None,
+            trace_id: None,
+            joinable: false,
+            join: None,
+            sessions: BTreeMap::new(),
+            branches: Vec::new(),
+            results: BTreeMap::new(),
+            timeline: Vec::new(),
+            labels: BTreeMap::new(),
+            step_failures: Vec::new(),
+            restart_of: None,
+            restarted_as: None,
+        }
+    }
 }
 
 /// The state of asking the caller's service whether its local transaction has committed.

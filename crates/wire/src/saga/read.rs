@@ -1,11 +1,11 @@
 //! Reads a definition whose steps may have options of their own.
 //!
-//! Programs write [`crate::Branch`] with all of its fields, so it cannot get more. The options of a
-//! step are therefore moved to [`Defaults::steps`].
+//! An author can write such an option in the step, or in [`Defaults::steps`]. Both spellings are
+//! the same definition, and the node stores and returns the second.
 
 use serde::Deserialize;
 
-use super::{Defaults, SagaDefinition};
+use super::{Defaults, Definition};
 use crate::{
     Labels, TransactionIsolation, branch::fields::BranchWithOptions, labels::read_labels, not_null,
 };
@@ -38,7 +38,7 @@ pub(super) struct ReadDefinition {
     branches: Vec<BranchWithOptions>,
 }
 
-impl From<ReadDefinition> for SagaDefinition {
+impl From<ReadDefinition> for Definition {
     fn from(read: ReadDefinition) -> Self {
         let mut defaults = read.defaults;
         let mut branches = Vec::with_capacity(read.branches.len());
@@ -49,11 +49,14 @@ impl From<ReadDefinition> for SagaDefinition {
             }
             branches.push(branch);
         }
-        let mut definition = Self {
+        // Stored versions with labels have no empty `defaults`, and must equal their source.
+        defaults.take_if(|defaults| !read.labels.is_empty() && *defaults == Defaults::default());
+        Self {
             name: read.name,
             version: read.version,
             description: read.description,
             input: read.input,
+            labels: read.labels,
             isolation: read.isolation,
             timeout_ms: read.timeout_ms,
             timeout: read.timeout,
@@ -64,8 +67,6 @@ impl From<ReadDefinition> for SagaDefinition {
             lock_wait: read.lock_wait,
             defaults,
             branches,
-        };
-        definition.set_labels(read.labels);
-        definition
+        }
     }
 }

@@ -1,0 +1,42 @@
+//! The answer to a signal, a reply or a cancellation.
+
+use serde::{Deserialize, Serialize};
+
+/// The answer to a signal, a reply or a cancellation. What it reports is on disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Receipt))]
+#[non_exhaustive]
+pub struct Acknowledgement {
+    /// The gid of the transaction.
+    pub gid: String,
+    /// The branch that it concerns.
+    pub branch: String,
+    /// What became of it.
+    pub status: AcknowledgementStatus,
+    /// Whether a repeat has other data than the first. The first counts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub differs: bool,
+}
+
+impl Acknowledgement {
+    /// The answer to a message that is no repeat with other data.
+    pub fn new(gid: String, branch: String, status: AcknowledgementStatus) -> Self {
+        Self { gid, branch, status, differs: false }
+    }
+}
+
+/// What became of a signal, a reply or a cancellation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = ReceiptStatus))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum AcknowledgementStatus {
+    /// It has taken effect.
+    Taken,
+    /// It came early, and is kept until the branch's turn.
+    Kept,
+    /// It had come before, and counts once.
+    Repeated,
+    /// The wait's `accept` is false for this signal. It is not stored.
+    Ignored,
+}
