@@ -15,8 +15,9 @@ use crate::{
     lock::{Locks, Node},
     transactions::{retries::TRIES_MAX, strings::has_template},
     wire::{
-        self, BeginTransaction, DetailedPage, Extended, Finding, ListFilter, Resource, Selection,
-        StartOptions, TransactionDetails, TransactionPage,
+        self, BeginTransaction, DetailedPage, Extended, Finding, Labels, ListFilter, Resource,
+        Selection, TransactionDetails, TransactionFilter, TransactionList, TransactionPage,
+        TransactionRequest, TransactionView,
     },
 };
 
@@ -152,8 +153,16 @@ impl Handfast {
         self.link.read(path_of(gid)).await
     }
 
-    /// As [`get`](Self::get), with the labels, the last failure of each step, and the gids that a
-    /// restart links to this one.
+    /// As [`get`](Self::get), with all that the node knows: also the labels, the last failure of
+    /// each step, and the gids that a restart links to this one.
+    ///
+    /// # Errors
+    /// As [`get`](Self::get).
+    pub async fn view(&self, gid: &str) -> Result<TransactionView, Error> {
+        self.link.read(path_of(gid)).await
+    }
+
+    /// As [`view`](Self::view), in two parts.
     ///
     /// # Errors
     /// As [`get`](Self::get).
@@ -175,17 +184,14 @@ impl Handfast {
     /// Follows the restarts of `gid`. `newest` is the newest try that is known.
     async fn newest_outcome(&self, gid: &str, newest: &mut String) -> Result<Outcome, Error> {
         for _ in 0..TRIES_MAX {
-            let body = match self.link.read_body(path_of(newest)).await {
+            let view = match self.view(newest).await {
                 // The try may not have begun yet, or may have committed and be forgotten.
                 Err(Error::NotFound(_)) if newest.as_str() != gid => break,
                 read => read?,
             };
-            let outcome = Outcome::of(self.link.parse_body(&body)?, self.ask_at(newest));
-            if !outcome.is_aborted() {
-                return Ok(outcome);
-            }
-            let details: TransactionDetails = self.link.parse_body(&body)?;
-            let Some(next) = details.restarted_as else { return Ok(outcome) };
+            let next = view.restarted_as.clone();
+            let outcome = Outcome::of(view.into(), self.ask_at(newest));
+            let Some(next) = next.filter(|_| outcome.is_aborted()) else { return Ok(outcome) };
             *newest = next;
         }
         let why = format!("it was restarted as {newest}, which the node does not show");
@@ -220,11 +226,19 @@ impl Handfast {
     /// # Errors
     /// The list could not be read.
     pub async fn list(&self, filter: &ListFilter) -> Result<TransactionPage, Error> {
-        self.link.read(list_path(filter, &Selection::default())).await
+        self.link.read(list_path(&filter.clone().into())).await
     }
 
     /// As [`list`](Self::list), also by labels and by the time of the last change. Each line has
     /// its labels and its current steps. A page may be short or empty, though it has a `next`.
+    ///
+    /// # Errors
+    /// The list could not be read.
+    pub async fn find(&self, filter: &TransactionFilter) -> Result<TransactionList, Error> {
+        self.link.read(list_path(filter)).await
+    }
+
+    /// As [`find`](Self::find), with the filter and each line in two parts.
     ///
     /// # Errors
     /// The list could not be read.
@@ -233,7 +247,7 @@ impl Handfast {
         filter: &ListFilter,
         selection: &Selection,
     ) -> Result<DetailedPage, Error> {
-        self.link.read(list_path(filter, selection)).await
+        self.link.read(list_path(&selection.with(filter.clone()))).await
     }
 
     /// All resources, with their state as the node sees it.
@@ -292,25 +306,26 @@ impl Handfast {
     ) -> Result<(String, Call), Error> {
         let mut encoded = begin.clone();
         self.link.strings.encode_transaction(&mut encoded)?;
-        let options = self.start_options()?;
+        let mut request = TransactionRequest::from(encoded);
+        request.labels = self.start_labels()?;
         let send = |gid| {
-            let base = BeginTransaction { gid: Some(gid), ..encoded.clone() };
-            let body = Some(json(&Extended { base, extra: &options }));
+            let mut request = request.clone();
+            request.gid = Some(gid);
+            let body = Some(json(&request));
             let path = "/v1/transactions".into();
             self.link.call_within(Method::POST, path, body, until_decided(begin))
         };
         Ok(self.send_named(begin.gid.as_deref(), is_made, send).await)
     }
 
-    pub(crate) fn start_options(&self) -> Result<StartOptions, Error> {
+    /// The labels that this handle gives to what it starts.
+    pub(crate) fn start_labels(&self) -> Result<Labels, Error> {
         if let Some((name, _)) = self.link.labels.iter().find(|(_, text)| has_template(text)) {
             return Err(Error::Setup(format!(
                 "the label `{name}` is a template: give a text, or move it to a saga's definition"
             )));
         }
-        let mut options = StartOptions::default();
-        options.labels.clone_from(&self.link.labels);
-        Ok(options)
+        Ok(self.link.labels.clone())
     }
 
     /// Turns the answer to a call that may have changed a transaction into a result. It is an error
@@ -359,10 +374,10 @@ fn path_of(gid: &str) -> String {
     format!("/v1/transactions/{}", escape(gid))
 }
 
-fn list_path(filter: &ListFilter, selection: &Selection) -> String {
+fn list_path(filter: &TransactionFilter) -> String {
     let limit = filter.limit.map(|limit| limit.to_string());
-    let since_ms = selection.since_ms.map(|at| at.to_string());
-    let until_ms = selection.until_ms.map(|at| at.to_string());
+    let since_ms = filter.since_ms.map(|at| at.to_string());
+    let until_ms = filter.until_ms.map(|at| at.to_string());
     let fields = [
         ("state", filter.state.as_deref()),
         ("resource", filter.resource.as_deref()),
@@ -375,7 +390,7 @@ fn list_path(filter: &ListFilter, selection: &Selection) -> String {
         ("limit", limit.as_deref()),
         ("after", filter.after.as_deref()),
     ];
-    let labels = selection.label.iter().map(|label| ("label", Some(label.as_str())));
+    let labels = filter.label.iter().map(|label| ("label", Some(label.as_str())));
     format!("/v1/transactions{}", query(fields.into_iter().chain(labels)))
 }
 

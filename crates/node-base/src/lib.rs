@@ -15,3 +15,5 @@ pub mod platform;
 
 #[doc(hidden)]
 pub mod template;
+
+mod released;

@@ -2,7 +2,7 @@
 //! sessions, signals, lists and the polls of workers. Each request is implemented once, here, so
 //! that it behaves alike for the HTTP server, an embedding program and another node.
 //!
-//! A request has two layers. [`scoped::Scoped`] takes the types of the wire, and checks them and
+//! A request has two layers. [`scoped::ScopedApi`] takes the types of the wire, and checks them and
 //! the token's scope; [`Api`] takes checked requests, and uses the lower parts of the coordinator
 //! to carry them out. The files of this folder add methods to both.
 
@@ -41,9 +41,9 @@ use prometheus_client::registry::Registry;
 
 pub(crate) use self::{
     at_holder::{ChangeTransaction, ShowTransaction},
-    bulk::BulkCommand,
+    bulk::BulkOperation,
     cuts::ReadSnapshot,
-    scoped::Scoped,
+    scoped::ScopedApi,
     sessions::AddedSession,
     survey::Survey,
     transactions::OperatorCommand,
@@ -61,7 +61,7 @@ use super::{
     telemetry::Telemetry,
 };
 
-/// Answers requests that are checked already. [`scoped::Scoped`] takes those of the wire.
+/// Answers requests that are checked already. [`scoped::ScopedApi`] takes those of the wire.
 pub struct Api {
     role: Arc<Role>,
     telemetry: Arc<Telemetry>,
@@ -121,7 +121,7 @@ impl Api {
         &self,
         gid: &str,
         with_values: bool,
-    ) -> Result<wire::Transaction, Rejected> {
+    ) -> Result<wire::TransactionView, Rejected> {
         let detailed = |(saved, live): (Saved, Live)| {
             let mut shown = self.execution.shown(gid, &saved, &live)?;
             if let Some(known) = &saved.known {

@@ -13,6 +13,7 @@ mod leases;
 mod lifecycle;
 mod model;
 mod recovery;
+mod released;
 mod resources;
 mod role;
 mod runs;
@@ -34,26 +35,9 @@ use handfast_wire as wire;
 use prometheus_client::{metrics::gauge::ConstGauge, registry::Registry};
 
 pub(crate) use self::model::view::details::brief_failures;
-pub use self::{
-    api::{
-        bulk::BulkCommand, joins::Joined, scoped::Scoped, sessions::AddedSession,
-        transactions::OperatorCommand,
-    },
-    lifecycle::{
-        adding::ResourceChange,
-        start::{CoordinatorSettings, MakeResources, NodeSettings},
-        start_error::StartError,
-    },
-    model::{
-        checks,
-        requests::{Begin, Present, Rejected, WantedLocks},
-    },
-    resources::{brokers::check_broker, workers::protocol as workers},
-    transactions::Transactions,
-};
-use self::{lifecycle::Lifecycle, model::checks::trace::Trace};
 #[doc(hidden)]
 pub use self::{
+    api::{bulk::BulkOperation, scoped::ScopedApi},
     model::{
         CallKind, Filling, NewOutput, Received, SERVICE_REFUSED, command_input, fault,
         functions::{quote_without_stack, runs_function},
@@ -69,6 +53,22 @@ pub use self::{
         troubles::WaitingRuns,
     },
 };
+pub use self::{
+    api::{joins::Joined, sessions::AddedSession, transactions::OperatorCommand},
+    lifecycle::{
+        adding::ResourceChange,
+        start::{CoordinatorSettings, MakeResources, NodeSettings},
+        start_error::StartError,
+    },
+    model::{
+        checks,
+        requests::{Begin, Present, Rejected, WantedLocks},
+    },
+    released::{BulkCommand, Scoped},
+    resources::{brokers::check_broker, workers::protocol as workers},
+    transactions::Transactions,
+};
+use self::{lifecycle::Lifecycle, model::checks::trace::Trace};
 pub use handfast_core::transaction::Command;
 
 /// A running coordinator, which takes checked requests in the types of the core. [`Transactions`]
@@ -171,17 +171,17 @@ impl Coordinator {
     /// the wait is over. A request with a known gid and the same content attaches to that
     /// transaction. The state `preparing` without any branch means that it may not have begun.
     pub async fn begin(&self, begin: Begin) -> Result<wire::Transaction, Rejected> {
-        self.0.api().begin(begin, &Trace::default()).await
+        self.0.api().submit_and_wait(begin, &Trace::default()).await.map(Into::into)
     }
 
     /// The current state of a transaction, with its timeline.
     pub async fn transaction(&self, gid: &str) -> Result<wire::Transaction, Rejected> {
-        self.0.api().show(gid, false).await
+        self.0.api().show(gid, false).await.map(Into::into)
     }
 
     /// A page of transactions, newest first. `WrongState` means an invalid filter.
     pub async fn list(&self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Rejected> {
-        self.0.api().list_within(filter, &Scope::ALL).await
+        self.0.api().list_within(filter.into(), &Scope::ALL).await.map(Into::into)
     }
 
     /// The current state of a transaction with a plan.
@@ -208,7 +208,8 @@ impl Coordinator {
         rules: Option<Rules>,
         wait_ms: u64,
     ) -> Result<(bool, wire::Transaction), Rejected> {
-        self.0.api().add(gid, branch, rules, wait_ms).await
+        let (is_added, view) = self.0.api().add(gid, branch, rules, wait_ms).await?;
+        Ok((is_added, view.into()))
     }
 
     /// Sends a command to a transaction; `reason` and `by` are kept for the audit trail. Returns
@@ -220,7 +221,7 @@ impl Coordinator {
         (reason, by): (&str, &str),
         wait_ms: u64,
     ) -> Result<wire::Transaction, Rejected> {
-        self.0.api().command(gid, command, (reason, by), wait_ms).await
+        self.0.api().command(gid, command, (reason, by), wait_ms).await.map(Into::into)
     }
 
     /// What a command would do now, up to the calls that would leave. Nothing is changed.

@@ -1,4 +1,4 @@
-//! [`Transactions`], the public handle through which the server and embedding programs run, inspect
+//! [`Transactions`], the public handle through which embedding programs run, inspect
 //! and command transactions. It takes and returns the types of the HTTP API, whereas
 //! [`Coordinator`] takes requests that are already checked. Most methods only forward to
 //! [`Scoped`], with a scope that allows everything.
@@ -20,12 +20,13 @@ use handfast_wire as wire;
 
 use super::{
     Coordinator,
-    api::{AddedSession, BulkCommand, OperatorCommand, Scoped},
+    api::{AddedSession, OperatorCommand, ScopedApi},
     lifecycle::ResourceChange,
     model::{
         Rejected, VersionedTable, bad_query,
         checks::{Rules, Trace, speaks},
     },
+    released::{BulkCommand, Scoped},
 };
 
 /// Runs and shows transactions, and gives them commands. Cheap to clone.
@@ -56,12 +57,18 @@ impl Transactions {
 
     /// These transactions, for a token with this scope.
     pub fn within<'a>(&'a self, scope: &'a Scope) -> Scoped<'a> {
-        Scoped::new(self.coordinator.0.api(), &self.rules, scope)
+        Scoped::new(self.api_within(scope))
+    }
+
+    /// The handle that the server and the node's other features use, for a token with this scope.
+    #[doc(hidden)]
+    pub fn api_within<'a>(&'a self, scope: &'a Scope) -> ScopedApi<'a> {
+        ScopedApi::new(self.coordinator.0.api(), &self.rules, scope)
     }
 
     #[doc(hidden)]
-    pub fn unscoped(&self) -> Scoped<'_> {
-        self.within(&Scope::ALL)
+    pub fn unscoped(&self) -> ScopedApi<'_> {
+        self.api_within(&Scope::ALL)
     }
 
     /// Runs a transaction. `trace` is the caller's trace context.
@@ -71,23 +78,23 @@ impl Transactions {
         trace: &Trace,
         permit: &dyn Permit,
     ) -> Result<wire::Transaction, Problem> {
-        self.unscoped().begin(wanted, trace, permit).await
+        self.within(&Scope::ALL).begin(wanted, trace, permit).await
     }
 
     /// A page of transactions, the newest first.
     pub async fn list(&self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Problem> {
-        self.unscoped().list(filter).await
+        self.within(&Scope::ALL).list(filter).await
     }
 
     /// The current state of a transaction, with its timeline.
     pub async fn show(&self, gid: &str) -> Result<wire::Transaction, Problem> {
-        self.unscoped().show(gid, false).await
+        self.within(&Scope::ALL).show(gid, false).await
     }
 
     /// As [`Transactions::show`], with the input and the calls as they are sent. These may be
     /// personal data, so they are for operators.
     pub async fn show_with_values(&self, gid: &str) -> Result<wire::Transaction, Problem> {
-        self.unscoped().show(gid, true).await
+        self.within(&Scope::ALL).show(gid, true).await
     }
 
     /// Adds a branch to an open transaction. Returns whether it was added, and the state of the
@@ -97,7 +104,7 @@ impl Transactions {
         gid: &str,
         branch: wire::Branch,
     ) -> Result<(bool, wire::Transaction), Problem> {
-        self.unscoped().add(gid, branch).await
+        self.within(&Scope::ALL).add(gid, branch).await
     }
 
     /// Adds a branch that the application prepares in its own connection, and returns the
@@ -111,14 +118,14 @@ impl Transactions {
         gid: &str,
         wanted: wire::SessionBranch,
     ) -> Result<AddedSession, Problem> {
-        self.unscoped().add_session(gid, wanted, &Unlimited).await
+        self.within(&Scope::ALL).add_session(gid, wanted, &Unlimited).await
     }
 
     /// To be called before a session is added to a transaction, or it is told to commit. If that
     /// may wait for a lock, the request gives its place to others: the holder needs one to end. The
     /// requests of a holder keep theirs, so that those who wait for it cannot keep it out.
     pub async fn make_room(&self, gid: &str, permit: &dyn Permit) -> Result<(), Problem> {
-        self.unscoped().make_room(gid, permit).await
+        self.within(&Scope::ALL).make_room(gid, permit).await
     }
 
     /// Commits a transaction that is held or open. `by` is kept for the audit trail.
@@ -128,7 +135,7 @@ impl Transactions {
         wanted: wire::CommitTransaction,
         by: &str,
     ) -> Result<wire::Transaction, Problem> {
-        self.unscoped().commit(gid, wanted, by).await
+        self.within(&Scope::ALL).commit(gid, wanted, by).await
     }
 
     /// Gives a transaction a command, and returns its state after that. `by` is kept for the audit
@@ -139,7 +146,7 @@ impl Transactions {
         command: OperatorCommand,
         by: &str,
     ) -> Result<wire::Transaction, Problem> {
-        self.unscoped().command(gid, command, by).await
+        self.within(&Scope::ALL).command(gid, command, by).await
     }
 
     /// What [`Transactions::command`] would do, or why it would be refused. Changes nothing.
@@ -149,12 +156,12 @@ impl Transactions {
         command: OperatorCommand,
         by: &str,
     ) -> Result<wire::DryRun, Problem> {
-        self.unscoped().dry_run(gid, command, by).await
+        self.within(&Scope::ALL).dry_run(gid, command, by).await
     }
 
     /// Gives a command to one page of transactions. The answer says which of them accepted it.
     pub async fn bulk(&self, command: BulkCommand, by: &str) -> Result<wire::BulkDone, Problem> {
-        self.unscoped().bulk(command, by).await
+        self.within(&Scope::ALL).bulk(command, by).await
     }
 
     /// Sends a signal to the wait that has its name. After `not_written` it may count: send it
@@ -165,7 +172,7 @@ impl Transactions {
         signal: wire::SendSignal,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
-        self.unscoped().signal(gid, signal, by).await
+        self.within(&Scope::ALL).signal(gid, signal, by).await
     }
 
     /// Reports how a call ended that a service has accepted. The step is given by its name or id.
@@ -176,7 +183,7 @@ impl Transactions {
         reply: wire::SendReply,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
-        self.unscoped().reply(gid, reply, by).await
+        self.within(&Scope::ALL).reply(gid, reply, by).await
     }
 
     /// Cancels a delayed delivery of which no call can have arrived. After `not_written` it may be
@@ -187,27 +194,27 @@ impl Transactions {
         cancel: wire::CancelDelivery,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
-        self.unscoped().cancel(gid, cancel, by).await
+        self.within(&Scope::ALL).cancel(gid, cancel, by).await
     }
 
     /// Takes a consistent cut, and keeps it until it is released or expires.
     pub async fn take_cut(&self, wanted: wire::TakeCut) -> Result<wire::Cut, Problem> {
-        self.unscoped().take_cut(wanted).await
+        self.within(&Scope::ALL).take_cut(wanted).await
     }
 
     /// Releases a cut, if it is still kept.
     pub async fn release_cut(&self, id: &str) -> Result<(), Problem> {
-        self.unscoped().release_cut(id).await
+        self.within(&Scope::ALL).release_cut(id).await
     }
 
     /// All resources. They are shown also while the node must not act.
     pub async fn resources(&self) -> Vec<wire::Resource> {
-        self.unscoped().resources().await
+        self.within(&Scope::ALL).resources().await
     }
 
     /// Checks a resource for problems that prevent it from taking part, or that could harm it.
     pub async fn check_resource(&self, name: &str) -> Result<Vec<wire::Finding>, Problem> {
-        self.unscoped().check_resource(name).await
+        self.within(&Scope::ALL).check_resource(name).await
     }
 
     /// Opens the resources of `config` that the node lacks, without connecting. Of the others only

@@ -30,8 +30,6 @@ pub use handfast_node_base::{
 pub use handfast_node_coordinator::{self as coordinator, StartError, check_broker};
 pub use handfast_node_features::{events, keys, locks};
 
-#[doc(hidden)]
-pub use self::sagas::saga_test;
 pub use self::{
     choreography::flows,
     lifecycle::{
@@ -40,6 +38,8 @@ pub use self::{
     },
     operations::{audit, loss_report as loss, overview},
 };
+#[doc(hidden)]
+pub use self::{lifecycle::node::SearchRights, sagas::saga_test};
 
 /// Suggests the correct spelling of a mistyped word.
 pub mod nearest {

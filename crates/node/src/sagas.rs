@@ -1,19 +1,18 @@
 //! Sagas: stores, shows and runs definitions.
 
-mod at_holder;
 mod compare;
 mod copies;
 mod counts;
 mod delete;
 mod failing_steps;
 mod messages;
+mod released;
 mod replace;
 mod restart;
-mod run;
 #[doc(hidden)]
 pub mod saga_test;
 mod scoped;
-mod starts;
+mod start;
 mod store;
 mod window;
 mod withdraw;
@@ -22,23 +21,30 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use handfast_node_base::{
     platform::{
-        cluster::{node_calls::To, ownership::Ownership},
-        context::Permit,
+        cluster::ownership::Ownership,
         partition_host::NotAsked,
         scope::{Hide, Scope},
     },
     problem::{Problem, codes},
 };
-use handfast_node_coordinator::{Rejected, Transactions, checks::Trace};
+use handfast_node_coordinator::{Rejected, Transactions};
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
 pub(crate) use self::restart::{BeginTry, MarkRestarted, RestartRun};
-use self::run::RunRequest;
-pub(crate) use self::starts::StartRun;
-pub use self::store::{BYTES_MAX, NotDone, NotKept, Sagas, StoredSaga, StoredSaga as Kept};
-pub(crate) use self::{at_holder::RunSaga, counts::CountRuns};
-pub(crate) use self::{copies::SagasChanged, messages::Caused};
+#[doc(hidden)]
+pub use self::start::Start;
+use self::store::StoredVersion;
+pub(crate) use self::{
+    copies::SagasChanged,
+    counts::CountRuns,
+    messages::Caused,
+    start::{Origin, RunSaga, StartRun},
+};
+pub use self::{
+    released::{StoredSaga, StoredSaga as Kept},
+    store::{BYTES_MAX, NotDone, NotKept, Sagas},
+};
 
 /// The maximum number of findings in a problem.
 const FINDINGS_MAX: usize = 8;
@@ -50,7 +56,7 @@ pub struct Definitions {
     transactions: Transactions,
     counts: Arc<counts::Counts>,
     scope: Scope,
-    /// The prefix of the route whose responses the caller's SDK marks.
+    /// The prefix of the route whose responses the SDK marks that stores a version.
     marked_route: Option<String>,
     users: Arc<delete::Users>,
     freshness: Arc<copies::Freshness>,
@@ -62,7 +68,7 @@ pub struct Definitions {
 impl Definitions {
     /// Stores definitions in `sagas`, and runs them as `transactions`.
     pub fn new(sagas: Arc<Sagas>, transactions: Transactions) -> Self {
-        for last in sagas.list().iter().filter_map(|saga| sagas.get(&saga.name, None)) {
+        for last in sagas.list().iter().filter_map(|saga| sagas.version(&saga.name, None)) {
             messages::name_destinations(transactions.coordinator(), &last.saga.definition);
         }
         Self {
@@ -79,7 +85,7 @@ impl Definitions {
     }
 
     /// These sagas, for an SDK that serves their functions below this prefix and marks its
-    /// responses. That holds for the runs that it begins, and all runs of a version that it stores.
+    /// responses. That holds for all runs of a version that it stores.
     #[doc(hidden)]
     pub fn with_marked_route(self, prefix: Option<String>) -> Self {
         Self { marked_route: prefix, ..self }
@@ -90,11 +96,12 @@ impl Definitions {
     ///
     /// # Errors
     /// It is not stored. After `not_written` or `bug_here`, it may be.
-    pub async fn apply(
+    #[doc(hidden)]
+    pub async fn store(
         &self,
         name: &str,
-        definition: wire::SagaDefinition,
-    ) -> Result<wire::Saga, Problem> {
+        definition: wire::Definition,
+    ) -> Result<wire::StoredDefinition, Problem> {
         self.ownership().check_confirmed().await?;
         if definition.name != name {
             let detail = format!("the path says {name:?}, the definition {:?}", definition.name);
@@ -116,14 +123,14 @@ impl Definitions {
     }
 
     /// Checks a definition and stores it. Also returns whether it has replaced another. Blocks.
-    fn keep(&self, definition: wire::SagaDefinition) -> Result<(Arc<StoredSaga>, bool), Problem> {
+    fn keep(&self, definition: wire::Definition) -> Result<(Arc<StoredVersion>, bool), Problem> {
         let name = definition.name.clone();
         let store = |saga| {
-            let kept = self.sagas.keep_marked(saga, self.marked_route.clone());
+            let kept = self.sagas.store(saga, self.marked_route.clone());
             kept.map_err(|why| self.not_kept(&name, why))
         };
         // A version that was accepted under other limits can be sent again like any other.
-        let there = self.sagas.get(&definition.name, Some(definition.version));
+        let there = self.sagas.version(&definition.name, Some(definition.version));
         if let Some(there) = there.as_ref().filter(|there| there.saga.definition == definition) {
             return Ok((store(there.saga.clone())?, false));
         }
@@ -134,11 +141,11 @@ impl Definitions {
             return Err(Problem::new(&codes::SAGAS_FULL, why));
         }
         // These are all errors, or all warnings.
-        let mut findings = handfast_saga::lint(&definition);
+        let mut findings = handfast_saga::definition::lint(&definition);
         if findings.iter().any(|finding| finding.level == wire::FindingLevel::Error) {
             return Err(found(&codes::BAD_SAGA, &findings));
         }
-        self.transactions.rules().check_saga(&definition).map_err(|mut problem| {
+        self.transactions.rules().check_definition(&definition).map_err(|mut problem| {
             problem.hide(&self.scope);
             problem
         })?;
@@ -149,7 +156,7 @@ impl Definitions {
             return Err(compare::version_taken(&definition, &there.saga.definition));
         }
         let was_deleted = self.sagas.highest_deleted(&name) >= Some(definition.version);
-        let kept = store(wire::Saga { definition, findings, applied_at_ms: now_ms() })?;
+        let kept = store(wire::StoredDefinition::new(definition, findings, now_ms()))?;
         Ok((kept, there.is_some() || was_deleted))
     }
 
@@ -166,7 +173,12 @@ impl Definitions {
     ///
     /// # Errors
     /// There is none, or the node must not act.
-    pub async fn show(&self, name: &str, version: Option<u32>) -> Result<wire::Saga, Problem> {
+    #[doc(hidden)]
+    pub async fn stored(
+        &self,
+        name: &str,
+        version: Option<u32>,
+    ) -> Result<wire::StoredDefinition, Problem> {
         self.refresh().await?;
         self.ownership().check_confirmed().await?;
         Ok(self.find(name, version)?.saga.clone())
@@ -176,82 +188,17 @@ impl Definitions {
     ///
     /// # Errors
     /// There is no such saga, or the node cannot look now.
-    pub async fn runs(&self, name: &str) -> Result<wire::SagaRuns, Problem> {
+    #[doc(hidden)]
+    pub async fn count_runs(&self, name: &str) -> Result<wire::RunCounts, Problem> {
         self.ownership().check_confirmed().await?;
         self.find(name, None)?;
         let kept = self.sagas.versions(name);
         let mut versions: Vec<_> = kept.iter().map(|kept| &kept.saga.definition).collect();
         versions.retain(|version| scoped::has(&self.scope, version));
-        Ok(self.counts.runs(self.transactions.coordinator(), name, &versions, &self.scope).await?)
-    }
-
-    /// Runs a saga, as [`Transactions::begin`] runs a transaction.
-    ///
-    /// # Errors
-    /// Nothing has happened.
-    pub async fn run(
-        &self,
-        name: &str,
-        wanted: wire::RunSaga,
-        trace: &Trace,
-        permit: &dyn Permit,
-    ) -> Result<wire::Transaction, Problem> {
-        self.run_labelled(name, wanted, wire::Labels::new(), trace, permit).await
-    }
-
-    /// As [`Definitions::run`]. Each label replaces the definition's of that name.
-    ///
-    /// # Errors
-    /// Nothing has happened.
-    #[doc(hidden)]
-    pub async fn run_labelled(
-        &self,
-        name: &str,
-        wanted: wire::RunSaga,
-        labels: wire::Labels,
-        trace: &Trace,
-        permit: &dyn Permit,
-    ) -> Result<wire::Transaction, Problem> {
-        let caused = Caused::default();
-        self.scope.hidden(self.run_caused(name, wanted, &labels, &caused, trace, permit).await)
-    }
-
-    /// As [`Definitions::run`]. The run's messages say what has caused it. That is no part of what
-    /// makes two requests the same.
-    pub(crate) async fn run_caused(
-        &self,
-        name: &str,
-        wanted: wire::RunSaga,
-        labels: &wire::Labels,
-        caused: &Caused,
-        trace: &Trace,
-        permit: &dyn Permit,
-    ) -> Result<wire::Transaction, Problem> {
-        self.transactions.check_active().await?;
-        let forwarded = |mut wanted: wire::RunSaga| {
-            let holder = To::holder_of(wanted.gid.get_or_insert_with(|| self.scope.new_gid()));
-            let (caused, trace, scope) = (caused.clone(), trace.clone(), self.scope.clone());
-            let marked_route = self.marked_route.clone();
-            let name = name.into();
-            let labels = labels.clone();
-            (holder, RunSaga { name, wanted, caused, trace, scope, marked_route, labels })
-        };
-        let here = |wanted: wire::RunSaga| async move {
-            self.scope.check_saga("name", name)?;
-            wanted.gid.iter().try_for_each(|gid| self.scope.check_name("gid", gid))?;
-            self.refresh().await?;
-            let request = RunRequest {
-                definitions: self,
-                name,
-                caused,
-                labels: Some(labels),
-                restarted_fingerprint: None,
-                trace,
-                permit,
-            };
-            request.run(wanted).await
-        };
-        self.transactions.coordinator().role().run_or_forward(wanted, forwarded, here).await
+        let coordinator = self.transactions.coordinator();
+        let mut counts = self.counts.runs(coordinator, name, &versions, &self.scope).await?;
+        counts.failing_steps = self.failing_steps(name).await?;
+        Ok(counts)
     }
 
     /// The input as a run of this version stores it; `None` if no such run can begin.
@@ -262,21 +209,21 @@ impl Definitions {
         gid: &str,
         input: &serde_json::Value,
     ) -> Option<serde_json::Value> {
-        let saga = self.sagas.get(name, Some(version))?;
+        let saga = self.sagas.version(name, Some(version))?;
         saga.begin(Some(gid.into()), Some(input.clone())).ok()?.input
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.sagas.get(name, None).is_some()
+        self.sagas.version(name, None).is_some()
     }
 
     fn ownership(&self) -> &Ownership {
         self.transactions.coordinator().ownership()
     }
 
-    fn find(&self, name: &str, version: Option<u32>) -> Result<Arc<StoredSaga>, Problem> {
+    fn find(&self, name: &str, version: Option<u32>) -> Result<Arc<StoredVersion>, Problem> {
         self.scope.check_saga("name", name)?;
-        let kept = self.sagas.get(name, version);
+        let kept = self.sagas.version(name, version);
         let kept = kept.filter(|kept| scoped::has(&self.scope, &kept.saga.definition));
         kept.ok_or_else(|| no_such_saga(name, version))
     }

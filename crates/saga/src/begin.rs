@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use handfast_wire::{
-    BeginTransaction, Branch, FindingLevel, SagaDefinition, SagaFinding,
+    Branch, Definition, FindingLevel, SagaFinding, TransactionRequest,
     template::{Name, unescape_braces},
 };
 use serde_json::{Map, Value, json};
@@ -24,11 +24,11 @@ use crate::{
 /// # Errors
 /// Why the input does not fit the schema.
 pub fn begin(
-    definition: &SagaDefinition,
+    definition: &Definition,
     schema: &Schema,
     gid: Option<String>,
     input: Option<Value>,
-) -> Result<BeginTransaction, Vec<SagaFinding>> {
+) -> Result<TransactionRequest, Vec<SagaFinding>> {
     let mut input = input.unwrap_or_else(|| Value::Object(Map::new()));
     schema.add_defaults(&mut input);
     begin_as_sent(definition, schema, gid, input)
@@ -38,13 +38,12 @@ pub fn begin(
 ///
 /// # Errors
 /// Why the input does not fit the schema.
-#[doc(hidden)]
 pub fn begin_as_sent(
-    definition: &SagaDefinition,
+    definition: &Definition,
     schema: &Schema,
     gid: Option<String>,
     input: Value,
-) -> Result<BeginTransaction, Vec<SagaFinding>> {
+) -> Result<TransactionRequest, Vec<SagaFinding>> {
     schema.check(&input)?;
     let bad = |why: String| vec![finding(FindingLevel::Error, "bad_input", None, why)];
     let branches = definition.branches.iter().map(|branch| {
@@ -53,20 +52,18 @@ pub fn begin_as_sent(
     let branches = branches.collect::<Result<_, _>>().map_err(|missing| vec![missing])?;
     let locks = definition.locks.iter().map(|lock| filled(lock, &input, gid.as_deref()));
     let locks = locks.collect::<Result<_, _>>().map_err(|why| bad(format!("`locks` {why}")))?;
-    let mut request = BeginTransaction {
-        gid,
-        locks,
-        lock_wait_ms: definition.lock_wait_ms,
-        lock_wait: definition.lock_wait.clone(),
-        isolation: definition.isolation,
-        timeout_ms: definition.timeout_ms,
-        timeout: definition.timeout.clone(),
-        deadline_ms: definition.deadline_ms,
-        deadline: definition.deadline.clone(),
-        input: Some(input),
-        branches,
-        ..BeginTransaction::default()
-    };
+    let mut request = TransactionRequest::default();
+    request.gid = gid;
+    request.locks = locks;
+    request.lock_wait_ms = definition.lock_wait_ms;
+    request.lock_wait.clone_from(&definition.lock_wait);
+    request.isolation = definition.isolation;
+    request.timeout_ms = definition.timeout_ms;
+    request.timeout.clone_from(&definition.timeout);
+    request.deadline_ms = definition.deadline_ms;
+    request.deadline.clone_from(&definition.deadline);
+    request.input = Some(input);
+    request.branches = branches;
     durations::resolve(&mut request).map_err(|fault| bad(fault.detail))?;
     Ok(request)
 }

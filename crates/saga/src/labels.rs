@@ -2,7 +2,7 @@
 //!
 //! A label's text is often personal data, so the errors of a start have only its name.
 
-use handfast_wire::{FindingLevel, Labels, SagaDefinition, SagaFinding};
+use handfast_wire::{Definition, FindingLevel, Labels, SagaFinding};
 use serde_json::Value;
 
 use crate::{
@@ -35,12 +35,12 @@ pub fn checked(mut given: Labels) -> Result<Labels, String> {
 /// # Errors
 /// As for [`checked`]; or the value of a template cannot be a text.
 pub fn of_run(
-    definition: &SagaDefinition,
+    definition: &Definition,
     input: &Value,
     gid: &str,
     mut given: Labels,
 ) -> Result<Labels, String> {
-    for (name, template) in definition.labels() {
+    for (name, template) in &definition.labels {
         if !given.contains_key(name) {
             given.insert(name.clone(), filled(name, template, input, gid)?);
         }

@@ -8,6 +8,8 @@ mod check;
 mod conditions;
 mod defaults;
 #[doc(hidden)]
+pub mod definition;
+#[doc(hidden)]
 pub mod durations;
 mod expression;
 mod fallbacks;
@@ -30,6 +32,7 @@ mod number_text;
 mod order;
 mod parse;
 mod pauses;
+mod released;
 #[doc(hidden)]
 pub mod responses;
 mod schema;
@@ -40,8 +43,7 @@ pub mod template;
 mod time;
 pub mod words;
 
-pub use begin::{begin, begin_as_sent};
-pub use check::{known, validate, without_kind};
+pub use check::{known, without_kind};
 pub use conditions::foresee;
 #[doc(hidden)]
 pub use defaults::{expanded, with_all_default_rules};
@@ -55,20 +57,18 @@ pub use fallbacks::REASON;
 pub use fields::{Fault, check_branch, check_together, is_plain};
 #[doc(hidden)]
 pub use gid_uses::gid_uses;
-pub use graph::{graph, graph_of};
 pub use headers::check_header_names;
-pub use lint::lint;
 #[doc(hidden)]
 pub use lint::{call_limits, only_reads};
 pub use messages::{messages_of, reply_within_ms};
 pub use order::{BRANCHES_MAX, Misplaced, Order, kind_word};
 pub use parse::{
-    Format, Unreadable, is_kept, json, parse, parse_as, parse_definition, request, text,
-    texts_by_schema, why_not,
+    Format, Unreadable, is_kept, json, parse, parse_as, request, text, texts_by_schema, why_not,
 };
 #[doc(hidden)]
 pub use pauses::pausing_steps;
-pub use schema::{Schema, parts};
+pub use released::{begin, graph, graph_of, lint, parse_definition, parts, validate};
+pub use schema::Schema;
 #[doc(hidden)]
 pub use starts::{SAGAS, START, gid_started_by, saga_started_by, started_saga};
 pub use time::{WAIT_MS_MAX, check_until, span, time_ms};

@@ -10,7 +10,7 @@ mod waits;
 use std::collections::BTreeSet;
 
 use handfast_wire::{
-    Branch, BranchKind, Compensation, FindingLevel, OnTimeout, SagaDefinition, SagaFinding,
+    Branch, BranchKind, Compensation, Definition, FindingLevel, OnTimeout, SagaFinding,
     WithoutOutput,
     template::{Name, constant},
 };
@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The errors of [`validate`], or, if there are none, the warnings.
-pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
+pub fn lint(definition: &Definition) -> Vec<SagaFinding> {
     let (errors, defaults) = (validate(definition), definition.defaults.as_ref());
     let of_labels = unknown_fields_of_labels(definition);
     let pauses = !crate::pausing_steps(definition).is_empty();
@@ -71,7 +71,7 @@ fn warning(
     SagaFinding { better: better.into(), ..finding(FindingLevel::Warning, code, branch, message) }
 }
 
-fn times(definition: &SagaDefinition, order: &Order, pauses: bool) -> Vec<SagaFinding> {
+fn times(definition: &Definition, order: &Order, pauses: bool) -> Vec<SagaFinding> {
     let has = |wanted| definition.branches.iter().any(|branch| kind(branch) == wanted);
     let mut warnings = Vec::new();
     // A saga that pauses is meant to stay open until an operator acts.
@@ -362,7 +362,7 @@ fn deliveries(branches: &[Branch]) -> Vec<SagaFinding> {
 }
 
 /// Warnings about fields of the input that are used, but that its schema does not guarantee.
-fn input(definition: &SagaDefinition) -> Vec<SagaFinding> {
+fn input(definition: &Definition) -> Vec<SagaFinding> {
     let mut warnings = Vec::new();
     let mut told = BTreeSet::new();
     for branch in &definition.branches {
@@ -387,11 +387,11 @@ fn input(definition: &SagaDefinition) -> Vec<SagaFinding> {
 }
 
 /// A label with a misspelled field is left out of every run, without an error.
-fn unknown_fields_of_labels(definition: &SagaDefinition) -> Vec<SagaFinding> {
+fn unknown_fields_of_labels(definition: &Definition) -> Vec<SagaFinding> {
     let schema = definition.input.as_ref();
     let Some(known) = schema.and_then(|it| it["properties"].as_object()) else { return Vec::new() };
     let mut warnings = Vec::new();
-    for (name, text) in definition.labels() {
+    for (name, text) in &definition.labels {
         let uses = template::uses_at_begin("labels", text, "").unwrap_or_default();
         let mut fields = uses.iter().filter_map(|used| used.name.path.first().copied());
         if let Some(field) = fields.find(|field| !known.contains_key(*field)) {

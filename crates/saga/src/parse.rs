@@ -111,15 +111,6 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Unreadable> {
     parse_as(text, Format::of(text))
 }
 
-/// As [`parse`], for a saga's definition. It has no type parameter, so its readers are compiled in
-/// this crate, and not in each caller's.
-///
-/// # Errors
-/// As for [`parse`].
-pub fn parse_definition(text: &str) -> Result<handfast_wire::SagaDefinition, Unreadable> {
-    parse(text)
-}
-
 /// As [`parse`], if it is known which format is meant. What is meant as JSON must be JSON: YAML
 /// would read `1,200` as 1 and another key, and `NaN` as a text.
 ///

@@ -1,7 +1,7 @@
 //! The steps that wait for an operator when they have used up their retries.
 
 use handfast_wire::{
-    Branch, BranchKind, Defaults, FindingLevel, OnExhausted, SagaDefinition, SagaFinding,
+    Branch, BranchKind, Defaults, Definition, FindingLevel, OnExhausted, SagaFinding,
 };
 
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The indexes of the steps that pause.
-pub fn pausing_steps(definition: &SagaDefinition) -> Vec<u8> {
+pub fn pausing_steps(definition: &Definition) -> Vec<u8> {
     let branches = &definition.branches;
     let asks = |branch: &Branch| asks_to_pause(branch, definition.defaults.as_ref());
     if !branches.iter().any(asks) {

@@ -1,6 +1,6 @@
 //! The JSON Schema for the input of a run.
 
-use handfast_wire::{FieldError, FindingLevel, SagaDefinition, SagaFinding};
+use handfast_wire::{Definition, FieldError, FindingLevel, SagaFinding};
 use serde_json::Value;
 
 use crate::finding;
@@ -24,7 +24,8 @@ impl Schema {
     ///
     /// # Errors
     /// Why the schema is not valid.
-    pub fn of(definition: &SagaDefinition) -> Result<Self, SagaFinding> {
+    #[doc(hidden)]
+    pub fn compile_stored(definition: &Definition) -> Result<Self, SagaFinding> {
         Self::compile(definition, handfast_schema::Schema::stored)
     }
 
@@ -32,12 +33,13 @@ impl Schema {
     ///
     /// # Errors
     /// The schema is not valid, or too large.
-    pub fn of_new(definition: &SagaDefinition) -> Result<Self, SagaFinding> {
+    #[doc(hidden)]
+    pub fn compile_new(definition: &Definition) -> Result<Self, SagaFinding> {
         Self::compile(definition, handfast_schema::Schema::new)
     }
 
     fn compile(
-        definition: &SagaDefinition,
+        definition: &Definition,
         compile: fn(&Value) -> Result<handfast_schema::Schema, String>,
     ) -> Result<Self, SagaFinding> {
         let compiled = definition.input.as_ref().map(compile).transpose().map_err(|why| {
@@ -148,6 +150,6 @@ impl<'s> Defaults<'s> {
 
 /// The size of a definition's schema, which limits its memory and the time of a check. It is 0 for
 /// a stored schema that is larger than a new one may be.
-pub fn parts(definition: &SagaDefinition) -> usize {
+pub fn parts(definition: &Definition) -> usize {
     definition.input.as_ref().map_or(0, handfast_schema::parts)
 }

@@ -57,7 +57,11 @@ fn a_missing_value_leaves_the_whole_label_out() {
         let definition = labelled(label(template));
         assert_eq!(validate(&definition), [], "{template}");
         let expected = text.map(label).unwrap_or_default();
-        assert_eq!(of_run(&definition, &input, "g", Labels::new()), Ok(expected), "{template}");
+        assert_eq!(
+            of_run(&definition.clone().into(), &input, "g", Labels::new()),
+            Ok(expected),
+            "{template}"
+        );
     }
 }
 
@@ -66,10 +70,10 @@ fn a_refusal_has_the_name_of_the_label_and_not_its_text() {
     let definition = labelled(label("{{input.customer}}"));
     for value in [json!(["hush"]), json!({ "a": "hush" }), json!("hush".repeat(64) + "!")] {
         let input = json!({ "customer": value });
-        let why = of_run(&definition, &input, "g", Labels::new()).unwrap_err();
+        let why = of_run(&definition.clone().into(), &input, "g", Labels::new()).unwrap_err();
         assert!(why.contains("\"customer\"") && !why.contains("hush"), "{why}");
         let longest = label(&"é".repeat(128));
-        assert_eq!(of_run(&definition, &input, "g", longest.clone()), Ok(longest));
+        assert_eq!(of_run(&definition.clone().into(), &input, "g", longest.clone()), Ok(longest));
     }
 }
 
@@ -99,6 +103,6 @@ fn each_place_that_uses_the_gid_is_listed_once() {
         "{ name: mail, resource: r, kind: deliver, do: 'PUT /{{input.gid}}', order_key: '{{gid}}'}",
     ]);
     definition.locks = vec!["{{'order-' + gid}}".into()];
-    assert_eq!(gid_uses(&definition), ["charge.do", "rows.sql", "mail.order_key", "locks"]);
-    assert!(gid_uses(&labelled(label("{{gid}}"))).is_empty());
+    assert_eq!(gid_uses(&definition.into()), ["charge.do", "rows.sql", "mail.order_key", "locks"]);
+    assert!(gid_uses(&labelled(label("{{gid}}")).into()).is_empty());
 }

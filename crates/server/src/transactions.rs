@@ -23,9 +23,14 @@ pub mod checks {
 
 /// The answer for a transaction that was to commit. The status says what is known.
 pub fn outcome(transaction: wire::Transaction) -> Response {
+    outcome_response(transaction.into())
+}
+
+/// As [`outcome`], with all fields of a transaction.
+pub(crate) fn outcome_response(transaction: wire::TransactionView) -> Response {
     match transaction.outcome {
         Outcome::Committed => Json(transaction).into_response(),
-        Outcome::Aborted => Problem::aborted(transaction).into_response(),
+        Outcome::Aborted => Problem::aborted(transaction.into()).into_response(),
         Outcome::Unknown => {
             let place = format!("/v1/transactions/{}", transaction.gid);
             let mut response = (StatusCode::ACCEPTED, Json(transaction)).into_response();
@@ -39,7 +44,7 @@ pub fn outcome(transaction: wire::Transaction) -> Response {
 
 /// Refuses to show a transaction of which the node knows only the gid. Callers take 202 for "it has
 /// begun" and 200 for "it is done", and the problem has no `transaction` for the same reason.
-pub(crate) fn confirmed(known: wire::Transaction) -> Result<wire::Transaction, Problem> {
+pub(crate) fn confirmed(known: wire::TransactionView) -> Result<wire::TransactionView, Problem> {
     let is_bare = known.state == wire::State::Preparing && known.branches.is_empty();
     if !is_bare || known.outcome != Outcome::Unknown || known.stuck {
         return Ok(known);

@@ -11,9 +11,9 @@ use std::{
 
 use handfast_client::{
     Handfast, Outcome,
-    wire::{FindingLevel, RunSaga, SagaDefinition, SagaFinding, SagaLine, Wait},
+    wire::{Definition, FindingLevel, RunSaga, SagaFinding, SagaLine, Wait},
 };
-use handfast_saga::Unreadable;
+use handfast_saga::{Unreadable, definition};
 use serde_json::Value;
 
 use super::{client, confirm, file, tx};
@@ -39,12 +39,12 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
             Ok(Exit::Ok)
         }
         SagaCommand::Show { name, version } => {
-            let saga = hf()?.sagas().get(&name, version).await?;
+            let saga = hf()?.sagas().stored(&name, version).await?;
             output.data(&saga, page::saga);
             Ok(Exit::Ok)
         }
         SagaCommand::Status { name } => {
-            output.data(&hf()?.sagas().runs_detailed(&name).await?, status::text);
+            output.data(&hf()?.sagas().count_runs(&name).await?, status::text);
             Ok(Exit::Ok)
         }
         SagaCommand::Rm { name, destroy } => match name.split_once('@') {
@@ -65,13 +65,13 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
         }
         SagaCommand::Graph { what, version, tx, output: out } => {
             let svg = match (tx, what) {
-                (Some(gid), _) => handfast_saga::graph_of(&hf()?.get(&gid).await?),
+                (Some(gid), _) => definition::graph_of(&hf()?.view(&gid).await?),
                 (None, Some(what)) => {
                     let definition = match is_file(&what) {
                         true => file::parsed(Path::new(&what))?,
-                        false => hf()?.sagas().get(&what, version).await?.definition,
+                        false => hf()?.sagas().stored(&what, version).await?.definition,
                     };
-                    handfast_saga::graph(&definition).map_err(|found| cannot_run(&found))?
+                    definition::graph(&definition).map_err(|found| cannot_run(&found))?
                 }
                 (None, None) => unreachable!("the parser wants one of them"),
             };
@@ -94,13 +94,13 @@ pub(super) fn save(file: &Path, svg: &str, output: &Output) -> Result<(), Failur
 }
 
 async fn apply(hf: &Handfast, file: &Path, output: &Output) -> Result<Exit, Failure> {
-    let definition: SagaDefinition = file::parsed(file)?;
+    let definition: Definition = file::parsed(file)?;
     // The node checks it too, but reports only the first error.
-    let errors = handfast_saga::validate(&definition);
+    let errors = definition::validate(&definition);
     if !errors.is_empty() {
         return Err(cannot_run(&errors));
     }
-    let saga = hf.sagas().apply(&definition).await?;
+    let saga = hf.sagas().store(&definition).await?;
     output.data(&saga, page::applied);
     Ok(Exit::Ok)
 }
@@ -149,7 +149,7 @@ async fn withdraw(
             hf.because(&destroy.reason).sagas().withdraw(name, version).await.map_err(failed)?;
         let mut text = format!("{name}@{version} is withdrawn; its runs go on");
         // The withdrawal is done, so a failure of this read does not fail the command.
-        if let Ok(last) = hf.sagas().get(name, None).await {
+        if let Ok(last) = hf.sagas().stored(name, None).await {
             text = format!("{text}, and starts by name get version {}", last.definition.version);
         }
         output.data(&saga, |_| text.clone());
@@ -159,7 +159,7 @@ async fn withdraw(
 
 /// The warnings that need the settings of a node; none if no node answers, because lint also runs
 /// where there is none.
-async fn call_limits(hf: Option<Handfast>, definition: &SagaDefinition) -> Vec<SagaFinding> {
+async fn call_limits(hf: Option<Handfast>, definition: &Definition) -> Vec<SagaFinding> {
     let sets_limits = !handfast_saga::call_limits(definition, |_| Some(0)).is_empty();
     let Some(hf) = hf.filter(|_| sets_limits) else { return Vec::new() };
     let Ok(Ok(resources)) = tokio::time::timeout(NODE_WITHIN, hf.resources()).await else {
@@ -177,7 +177,7 @@ async fn lint(
 ) -> Result<Exit, Failure> {
     let findings = match file::described(file)? {
         Ok(definition) => {
-            [handfast_saga::lint(&definition), call_limits(hf, &definition).await].concat()
+            [definition::lint(&definition), call_limits(hf, &definition).await].concat()
         }
         Err(error) => vec![unreadable(&error)],
     };
@@ -207,7 +207,7 @@ async fn typed(
     yaml: &str,
 ) -> Result<Value, Failure> {
     if has_typed_values(&input)
-        && let Some(schema) = hf.sagas().get(name, version).await?.definition.input
+        && let Some(schema) = hf.sagas().stored(name, version).await?.definition.input
     {
         handfast_saga::texts_by_schema(&mut input, yaml, &schema);
     }

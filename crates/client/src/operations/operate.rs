@@ -1,11 +1,10 @@
 //! Commands of operators.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
 use serde::Serialize;
-use serde_json::value::{RawValue, to_raw_value};
 
 use crate::{
     Error, Handfast, Outcome,
@@ -14,9 +13,9 @@ use crate::{
         link::{escape, json},
     },
     wire::{
-        self, Because, Bulk, BulkDone, BulkEdit, BulkResolve, BulkRestart, BulkRestarted, DryRun,
-        Edit, Extended, ListFilter, Reconcile, Reconciled, Rerun, Resolve, Restart, Restarted,
-        RetryNow, Selection,
+        self, Because, Bulk, BulkDone, BulkEdit, BulkEditRequest, BulkRequest, BulkResolve,
+        BulkResolveRequest, BulkRestart, BulkRestartRequest, BulkRestarted, DryRun, Edit,
+        Reconcile, Reconciled, Rerun, Resolve, Restart, Restarted, RetryNow, Selection,
     },
 };
 
@@ -320,15 +319,28 @@ impl Handfast {
         command: &BulkCommand,
         selection: &Selection,
     ) -> Result<BulkDone, Error> {
-        let (verb, body, filter) = match command {
-            BulkCommand::Commit(bulk) => ("commit", json(bulk), &bulk.filter),
-            BulkCommand::Abort(bulk) => ("abort", json(bulk), &bulk.filter),
-            BulkCommand::Retry(bulk) => ("retry", json(bulk), &bulk.filter),
-            BulkCommand::Rerun(bulk) => ("rerun", json(bulk), &bulk.filter),
-            BulkCommand::Edit(bulk) => ("edit", json(bulk), &bulk.filter),
-            BulkCommand::Resolve(bulk) => ("resolve", json(bulk), &bulk.filter),
+        let plain = |bulk: &Bulk| {
+            let mut request = BulkRequest::from(bulk.clone());
+            request.filter = selection.with(bulk.filter.clone());
+            json(&request)
         };
-        self.send_bulk(verb, with_selection(&body, filter, selection)).await
+        let (verb, body) = match command {
+            BulkCommand::Commit(bulk) => ("commit", plain(bulk)),
+            BulkCommand::Abort(bulk) => ("abort", plain(bulk)),
+            BulkCommand::Retry(bulk) => ("retry", plain(bulk)),
+            BulkCommand::Rerun(bulk) => ("rerun", plain(bulk)),
+            BulkCommand::Edit(bulk) => {
+                let mut request = BulkEditRequest::from(BulkEdit::clone(bulk));
+                request.filter = selection.with(bulk.filter.clone());
+                ("edit", json(&request))
+            }
+            BulkCommand::Resolve(bulk) => {
+                let mut request = BulkResolveRequest::from(bulk.clone());
+                request.filter = selection.with(bulk.filter.clone());
+                ("resolve", json(&request))
+            }
+        };
+        self.send_bulk(verb, body).await
     }
 
     /// Begins the next try of an aborted saga, with its input and labels. At most one try commits.
@@ -359,7 +371,9 @@ impl Handfast {
         bulk: &BulkRestart,
         selection: &Selection,
     ) -> Result<BulkRestarted, Error> {
-        let body = with_selection(&json(bulk), &bulk.filter, selection);
+        let mut request = BulkRestartRequest::from(bulk.clone());
+        request.filter = selection.with(bulk.filter.clone());
+        let body = json(&request);
         self.link.parsed(self.link.post_slow_once("/v1/transactions:restart".into(), body).await)
     }
 
@@ -406,16 +420,6 @@ impl Handfast {
     pub(crate) async fn tell(&self, path: String, body: Bytes, own: Duration) -> http::Call {
         self.link.call_within(Method::POST, path, Some(body), own).await
     }
-}
-
-/// The body of a bulk command, with the selection added to its filter.
-fn with_selection(body: &[u8], filter: &ListFilter, selection: &Selection) -> Bytes {
-    let filter = to_raw_value(&Extended { base: filter, extra: selection });
-    let filter = filter.expect("wire types have string keys only");
-    let mut fields: BTreeMap<&str, &RawValue> =
-        serde_json::from_slice(body).expect("a bulk command is an object");
-    fields.insert("filter", &filter);
-    json(&fields)
 }
 
 pub(crate) fn word(gid: &str, verb: &str) -> String {

@@ -8,7 +8,10 @@ use super::start;
 use crate::{
     Error, Handfast, Outcome,
     connection::link::{escape, json},
-    wire::{Extended, RunSaga, Saga, SagaDefinition, SagaLine, SagaRuns, SagaRunsDetails, Wait},
+    wire::{
+        Definition, Extended, Labels, RunCounts, RunRequest, RunSaga, Saga, SagaDefinition,
+        SagaLine, SagaRuns, SagaRunsDetails, StoredDefinition, Wait,
+    },
 };
 
 /// The sagas that a node keeps.
@@ -41,6 +44,14 @@ impl Sagas {
     /// If the node did not answer, the definition may or may not be stored; it is safe to apply it
     /// again.
     pub async fn apply(&self, definition: &SagaDefinition) -> Result<Saga, Error> {
+        self.store(&definition.clone().into()).await.map(Into::into)
+    }
+
+    /// As [`apply`](Self::apply), for a definition that can have every option.
+    ///
+    /// # Errors
+    /// As for [`apply`](Self::apply).
+    pub async fn store(&self, definition: &Definition) -> Result<StoredDefinition, Error> {
         let link = &self.handfast.link;
         let path = format!("/v1/sagas/{}", escape(&definition.name));
         link.parsed(link.call(Method::PUT, path, Some(json(definition)), link.timeout).await)
@@ -59,6 +70,18 @@ impl Sagas {
     /// # Errors
     /// [`Error::NotFound`]: there is no such saga or version.
     pub async fn get(&self, name: &str, version: Option<u32>) -> Result<Saga, Error> {
+        self.stored(name, version).await.map(Into::into)
+    }
+
+    /// As [`get`](Self::get), with every option of the definition.
+    ///
+    /// # Errors
+    /// As for [`get`](Self::get).
+    pub async fn stored(
+        &self,
+        name: &str,
+        version: Option<u32>,
+    ) -> Result<StoredDefinition, Error> {
         let version = version.map(|version| format!("?version={version}")).unwrap_or_default();
         self.handfast.link.read(format!("/v1/sagas/{}{version}", escape(name))).await
     }
@@ -116,6 +139,14 @@ impl Sagas {
     ///
     /// # Errors
     /// As [`runs`](Self::runs).
+    pub async fn count_runs(&self, name: &str) -> Result<RunCounts, Error> {
+        self.handfast.link.read(format!("/v1/sagas/{}/runs", escape(name))).await
+    }
+
+    /// As [`count_runs`](Self::count_runs), in two parts.
+    ///
+    /// # Errors
+    /// As [`runs`](Self::runs).
     pub async fn runs_detailed(
         &self,
         name: &str,
@@ -139,10 +170,9 @@ impl Sagas {
     ) -> Result<Outcome, Error> {
         start::warn_if_in_block(name);
         let path = format!("/v1/sagas/{}:run", escape(name));
-        let options = self.handfast.start_options()?;
+        let labels = self.handfast.start_labels()?;
         let send = |gid| {
-            let base = RunSaga { gid: Some(gid), ..run.clone() };
-            let body = Some(json(&Extended { base, extra: &options }));
+            let body = Some(json(&run_request(run, gid, &labels)));
             self.handfast.link.call_within(Method::POST, path.clone(), body, patience)
         };
         let (gid, call) = self.handfast.send_named(run.gid.as_deref(), false, send).await;
@@ -157,4 +187,12 @@ impl Sagas {
     pub async fn start(&self, name: &str, run: &RunSaga) -> Result<Outcome, Error> {
         self.run(name, &RunSaga { wait: Some(Wait::None), ..run.clone() }, Duration::ZERO).await
     }
+}
+
+/// The request that starts a run under this gid.
+pub(crate) fn run_request(run: &RunSaga, gid: String, labels: &Labels) -> RunRequest {
+    let mut request = RunRequest::from(run.clone());
+    request.gid = Some(gid);
+    request.labels.clone_from(labels);
+    request
 }

@@ -15,8 +15,9 @@ use crate::{
         link::{escape, json},
     },
     join::Callee,
+    transactions::saga::run_request,
     transactions::{block::or_unknown, start},
-    wire::{Branch, Extended, RunSaga, Wait},
+    wire::{Branch, RunSaga, Wait},
 };
 
 /// How long the node may hold back its response to a start that waits.
@@ -146,10 +147,10 @@ async fn begin(hf: &Handfast, saga: &str, run: RunSaga) -> Result<Outcome, Error
 async fn send(hf: &Handfast, saga: &str, run: &RunSaga) -> Result<Outcome, Error> {
     let waits = run.wait.is_none();
     let within = if waits { RESPONSE_WITHIN } else { Duration::ZERO };
-    let (path, options) = (format!("/v1/sagas/{}:run", escape(saga)), hf.start_options()?);
+    let path = format!("/v1/sagas/{}:run", escape(saga));
+    let labels = hf.start_labels()?;
     let post = |gid| {
-        let base = RunSaga { gid: Some(gid), ..run.clone() };
-        let body = Some(json(&Extended { base, extra: &options }));
+        let body = Some(json(&run_request(run, gid, &labels)));
         hf.link.call_within(Method::POST, path.clone(), body, within)
     };
     let (gid, mut call) = hf.send_named(run.gid.as_deref(), false, post).await;

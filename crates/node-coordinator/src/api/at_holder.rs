@@ -16,7 +16,7 @@ use handfast_node_base::{
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use super::{bulk::BulkCommand, scoped::Scoped};
+use super::{bulk::BulkOperation, scoped::ScopedApi};
 use crate::{
     model::checks::Trace,
     role::{HolderResponse, encode_response},
@@ -45,8 +45,9 @@ pub(crate) struct ChangeTransaction {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ForwardedCommand {
     Begin {
-        wanted: Box<wire::BeginTransaction>,
+        wanted: Box<wire::TransactionRequest>,
         trace: Trace,
+        /// Those of `wanted`, in which a node of 0.5.0 would refuse them.
         #[serde(default)]
         labels: wire::Labels,
         #[serde(default)]
@@ -55,7 +56,7 @@ pub(crate) enum ForwardedCommand {
     Signal(wire::SendSignal),
     Reply(wire::SendReply),
     Bulk {
-        command: Box<BulkCommand>,
+        command: Box<BulkOperation>,
         scope: Scope,
     },
 }
@@ -73,7 +74,7 @@ impl Call for ChangeTransaction {
 }
 
 impl ForwardedCommand {
-    /// The call that brings this command to the holder. Its response is that of the `Scoped` method
+    /// The call that brings this command to the holder. Its response is that of the `ScopedApi` method
     /// with the command's name.
     pub(super) fn to(self, gid: &str, by: &str) -> (To, ChangeTransaction) {
         (To::holder_of(gid), ChangeTransaction { gid: gid.into(), by: by.into(), command: self })
@@ -82,9 +83,9 @@ impl ForwardedCommand {
 
 impl ShowTransaction {
     /// Runs at the holder. `all` has no scope; the caller's scope comes with the call.
-    pub(crate) async fn at(self, all: Scoped<'_>) -> Result<HolderResponse, Problem> {
+    pub(crate) async fn at(self, all: ScopedApi<'_>) -> Result<HolderResponse, Problem> {
         all.api.role.check_holds([&*self.gid])?;
-        let shown = Scoped { scope: &self.scope, ..all }.show(&self.gid, self.with_values).await;
+        let shown = ScopedApi { scope: &self.scope, ..all }.show(&self.gid, self.with_values).await;
         // "No such transaction" would be wrong if the block has left meanwhile.
         all.api.role.check_holds([&*self.gid])?;
         encode_response(shown)
@@ -93,21 +94,22 @@ impl ShowTransaction {
 
 impl ChangeTransaction {
     /// Runs at the holder, and carries the command out there.
-    pub(crate) async fn at(self, all: Scoped<'_>) -> Result<HolderResponse, Problem> {
+    pub(crate) async fn at(self, all: ScopedApi<'_>) -> Result<HolderResponse, Problem> {
         let Self { gid, by, command } = self;
         all.api.role.check_holds([&*gid])?;
         match command {
-            ForwardedCommand::Begin { wanted, trace, labels, scope } => {
-                let scoped = Scoped { scope: &scope, ..all };
-                encode_response(scoped.begin_labelled(*wanted, labels, &trace, &Unlimited).await)
+            ForwardedCommand::Begin { mut wanted, trace, labels, scope } => {
+                wanted.labels = labels;
+                let scoped = ScopedApi { scope: &scope, ..all };
+                encode_response(scoped.begin(*wanted, &trace, &Unlimited).await)
             }
             ForwardedCommand::Signal(signal) => {
                 encode_response(all.signal(&gid, signal, &by).await)
             }
             ForwardedCommand::Reply(reply) => encode_response(all.reply(&gid, reply, &by).await),
-            ForwardedCommand::Bulk { command, scope } => {
-                encode_response(command.give_one(Scoped { scope: &scope, ..all }, &gid, &by).await)
-            }
+            ForwardedCommand::Bulk { command, scope } => encode_response(
+                command.give_one(ScopedApi { scope: &scope, ..all }, &gid, &by).await,
+            ),
         }
     }
 }

@@ -49,12 +49,13 @@ impl<'a> SentRequest<'a> {
 }
 
 impl Api {
-    /// Runs a transaction, with its spans under the caller's trace.
-    pub(crate) async fn begin(
+    /// Takes a transaction's locks, sends it to its machine, and waits for the answer. Its spans
+    /// are under the caller's trace.
+    pub(crate) async fn submit_and_wait(
         &self,
         mut begin: Begin,
         trace: &Trace,
-    ) -> Result<wire::Transaction, Rejected> {
+    ) -> Result<wire::TransactionView, Rejected> {
         let execution = &self.execution;
         let began = self.telemetry.spans().now();
         self.check_takes(&begin).await?;
@@ -139,7 +140,7 @@ impl Api {
         wait_ms: u64,
         ack: AckWhen,
         fingerprint: &str,
-    ) -> Result<wire::Transaction, Rejected> {
+    ) -> Result<wire::TransactionView, Rejected> {
         // Another node has replaced a fenced node, so a record in this log proves nothing.
         let unanswered = || match tracked.is_recorded() && !self.role.ownership().is_fenced() {
             true => view::recorded(gid),
@@ -214,13 +215,13 @@ impl Api {
         Ok(())
     }
 
-    /// As [`Api::begin`], unless the transaction's times have passed, its messages cannot be
-    /// published, or the node is on hold.
+    /// Begins a transaction if the node can take it now: its times have not passed, its messages
+    /// can be published, and the node is not on hold.
     pub async fn check_and_begin(
         &self,
         begin: Begin,
         trace: &Trace,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         // Boxed, because every request holds this future, and few come there.
         if begin.terms.as_ref().is_some_and(|terms| !terms.rules.is_empty()) {
             Box::pin(self.check_waits(&begin)).await?;
@@ -244,7 +245,7 @@ impl Api {
             Box::pin(self.recovery.check_hold(&begin)).await?;
         }
         let is_open = begin.terms.as_ref().is_some_and(|terms| terms.open);
-        self.begin(begin, trace).await.map_err(|rejected| match rejected {
+        self.submit_and_wait(begin, trace).await.map_err(|rejected| match rejected {
             // This tells a client that no earlier attempt has begun its work either. Of an open
             // transaction, only the owner may differ.
             Rejected::OtherContent if !is_open => {
@@ -309,18 +310,19 @@ fn answer_view(
     gid: &str,
     TransactionAnswer { answer, known }: TransactionAnswer,
     ack: AckWhen,
-) -> Result<wire::Transaction, Rejected> {
+) -> Result<wire::TransactionView, Rejected> {
     // A refusal of the request stands, whatever the state of the transaction is.
-    let answered = view::answered(gid, answer, ack)?;
+    let mut answered = view::answered(gid, answer, ack)?;
     let Some(view) = known.map(|known| known.view) else { return Ok(answered) };
     // The answer alone would not say what the transaction waits for.
     if !view.waiting.is_empty() && view.reason.is_none() {
         return Ok(view);
     }
     let has_sessions = view.branches.iter().any(|branch| branch.session);
-    let deadline_at_ms = view.deadline_at_ms.filter(|_| has_sessions);
-    let wire::Transaction { branches, joinable, .. } = view;
-    Ok(wire::Transaction { branches, joinable, deadline_at_ms, ..answered })
+    answered.deadline_at_ms = view.deadline_at_ms.filter(|_| has_sessions);
+    answered.branches = view.branches;
+    answered.joinable = view.joinable;
+    Ok(answered)
 }
 
 fn ack_when(ack: wire::AckWhen) -> AckWhen {

@@ -14,11 +14,7 @@ use handfast_node_base::{
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    at_holder::ForwardedCommand,
-    lists::{lines::without_details, options::ListOptions},
-    scoped::Scoped,
-};
+use super::{at_holder::ForwardedCommand, lists::options::ListOptions, scoped::ScopedApi};
 use crate::model::{check_outcome, checks, view};
 
 /// The maximum number of transactions that get the command at the same time.
@@ -27,87 +23,71 @@ const AT_ONCE: usize = 32;
 /// An operator command to one page of the transactions that a filter selects.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum BulkCommand {
+pub enum BulkOperation {
     /// Commits those that are held or open.
-    Commit(wire::Bulk),
+    Commit(wire::BulkRequest),
     /// Aborts those that are not decided.
-    Abort(wire::Bulk),
+    Abort(wire::BulkRequest),
     /// Tries their waiting branches again now.
-    Retry(wire::Bulk),
+    Retry(wire::BulkRequest),
     /// Gives a branch of each the same new calls.
-    Edit(Box<wire::BulkEdit>),
+    Edit(Box<wire::BulkEditRequest>),
     /// Declares how their stuck branches ended.
-    Resolve(wire::BulkResolve),
+    Resolve(wire::BulkResolveRequest),
     /// Repeats the work of their branches that a database has lost.
-    Rerun(wire::Bulk),
+    Rerun(wire::BulkRequest),
 }
 
 /// The transactions of a bulk command, its checked reason, and whether it is a dry run.
 struct BulkTarget {
-    filter: wire::ListFilter,
+    filter: wire::TransactionFilter,
     reason: String,
     dry_run: bool,
 }
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Gives a command to one page of the transactions in scope; `by` is kept for the audit trail.
     ///
     /// # Errors
     /// Nothing has happened.
-    pub async fn bulk(self, command: BulkCommand, by: &str) -> Result<wire::BulkDone, Problem> {
-        self.bulk_selected(command, wire::Selection::default(), by).await
-    }
-
-    /// As [`Scoped::bulk`], for the transactions that also have these labels and times.
-    #[doc(hidden)]
-    pub async fn bulk_selected(
-        self,
-        command: BulkCommand,
-        selection: wire::Selection,
-        by: &str,
-    ) -> Result<wire::BulkDone, Problem> {
-        if let BulkCommand::Edit(edit) = &command {
+    pub async fn bulk(self, command: BulkOperation, by: &str) -> Result<wire::BulkDone, Problem> {
+        if let BulkOperation::Edit(edit) = &command {
             self.scope.check_text(&[], std::slice::from_ref(&edit.branch))?;
         }
         self.api.role.ownership().check().await?;
-        run(self, by, &command, &selection).await
+        run(self, by, &command).await
     }
 
     /// One page of the aborting and aborted transactions that a bulk command selects.
-    #[doc(hidden)]
     pub async fn list_aborted(
         self,
-        filter: wire::ListFilter,
-        selection: wire::Selection,
-    ) -> Result<wire::TransactionPage, Problem> {
-        let options = ListOptions { only_aborted: true, ..self.bulk_options(&filter, &selection)? };
-        self.list_with(filter, options).await.map(without_details)
+        filter: wire::TransactionFilter,
+    ) -> Result<wire::TransactionList, Problem> {
+        let options = ListOptions { only_aborted: true, ..self.bulk_options(&filter)? };
+        self.list_with(filter, options).await
     }
 
     /// Checks the filters of a bulk command.
-    fn bulk_options(
-        self,
-        filter: &wire::ListFilter,
-        selection: &wire::Selection,
-    ) -> Result<ListOptions, Problem> {
+    fn bulk_options(self, filter: &wire::TransactionFilter) -> Result<ListOptions, Problem> {
         self.check_limit(filter.limit)?;
-        let wire::ListFilter { state, resource, saga, prefix, error, .. } = filter;
+        let wire::TransactionFilter { state, resource, saga, prefix, error, .. } = filter;
         let texts = [state, resource, saga, prefix, error];
         let has_no_text = texts.into_iter().flatten().all(String::is_empty);
-        if has_no_text && filter.waiting != Some(true) && selection.is_empty() {
+        let has_no_time = filter.since_ms.is_none() && filter.until_ms.is_none();
+        if has_no_text && has_no_time && filter.label.is_empty() && filter.waiting != Some(true) {
             let detail = "the filter is empty, and means all of them";
             return Err(Problem::new(&codes::NO_FILTER, detail));
         }
-        ListOptions::new(selection, self.api.is_migrated())
+        ListOptions::new(filter, self.api.is_migrated())
     }
 }
 
-impl BulkCommand {
+impl BulkOperation {
     /// Gives the command to one transaction of this node, which the cluster's owner (leader) has
     /// selected. Returns a dry run's warning.
     pub(crate) async fn give_one(
         self,
-        to: Scoped<'_>,
+        to: ScopedApi<'_>,
         gid: &str,
         by: &str,
     ) -> Result<Option<String>, Problem> {
@@ -116,10 +96,25 @@ impl BulkCommand {
         run_one(to, (&reason, by), gid, &bulk, dry_run).await
     }
 
+    /// The command without its filter's labels and times, which a node of 0.5.0 would refuse. The
+    /// holder does not need them, because the transaction is selected already.
+    fn for_holder(&self) -> Self {
+        let mut command = self.clone();
+        let filter = match &mut command {
+            Self::Commit(bulk) | Self::Abort(bulk) | Self::Retry(bulk) | Self::Rerun(bulk) => {
+                &mut bulk.filter
+            }
+            Self::Edit(bulk) => &mut bulk.filter,
+            Self::Resolve(bulk) => &mut bulk.filter,
+        };
+        *filter = wire::ListFilter::from(filter.clone()).into();
+        command
+    }
+
     fn checked(self) -> Result<(BulkTarget, Bulk), Problem> {
         let page =
             |filter, reason, dry_run| BulkTarget { filter, reason, dry_run: dry_run == Some(true) };
-        let same = |wire::Bulk { filter, reason, dry_run }, command| {
+        let same = |wire::BulkRequest { filter, reason, dry_run, .. }, command| {
             Ok((page(filter, operator_commands::reason(reason)?, dry_run), Bulk::Same(command)))
         };
         match self {
@@ -127,12 +122,19 @@ impl BulkCommand {
             Self::Abort(wanted) => same(wanted, Command::Abort),
             Self::Retry(wanted) => same(wanted, Command::Retry { branch: None, fresh_key: false }),
             Self::Edit(wanted) => {
-                let wire::BulkEdit { filter, branch, reason, dry_run } = *wanted;
+                let wire::BulkEditRequest { filter, branch, reason, dry_run, .. } = *wanted;
                 let reason = needed_reason(reason)?;
                 let edit = wire::Edit { branch, reason: reason.clone() };
                 Ok((page(filter, reason, dry_run), Bulk::Edit(edit.into())))
             }
-            Self::Resolve(wire::BulkResolve { filter, branch, outcome, reason, dry_run }) => {
+            Self::Resolve(wire::BulkResolveRequest {
+                filter,
+                branch,
+                outcome,
+                reason,
+                dry_run,
+                ..
+            }) => {
                 check_not_retrying(&filter)?;
                 let committed = checks::seen(outcome)?;
                 let reason = needed_reason(reason)?;
@@ -141,7 +143,7 @@ impl BulkCommand {
                 let resolve = Bulk::ResolveStuck { branch, at, error, committed };
                 Ok((page(filter, reason, dry_run), resolve))
             }
-            Self::Rerun(wire::Bulk { filter, reason, dry_run }) => {
+            Self::Rerun(wire::BulkRequest { filter, reason, dry_run, .. }) => {
                 check_not_retrying(&filter)?;
                 let rerun =
                     Bulk::Rerun { at: filter.resource.clone(), error: filter.error.clone() };
@@ -153,7 +155,7 @@ impl BulkCommand {
 
 /// Refuses the state `retrying`. That filter selects a transaction for its retrying branch, but the
 /// command would go to its other branches.
-fn check_not_retrying(filter: &wire::ListFilter) -> Result<(), Problem> {
+fn check_not_retrying(filter: &wire::TransactionFilter) -> Result<(), Problem> {
     if filter.state.as_deref() != Some("retrying") {
         return Ok(());
     }
@@ -191,7 +193,7 @@ impl Bulk {
     }
 
     /// The commands for one transaction.
-    async fn commands(&self, to: Scoped<'_>, gid: &str) -> Result<Vec<Command>, Problem> {
+    async fn commands(&self, to: ScopedApi<'_>, gid: &str) -> Result<Vec<Command>, Problem> {
         let api = to.api;
         match self {
             Self::Same(command) => Ok(vec![command.clone()]),
@@ -215,31 +217,29 @@ impl Bulk {
 
 /// Lists one page, gives the command to each of its transactions, and collects the results.
 async fn run(
-    to: Scoped<'_>,
+    to: ScopedApi<'_>,
     by: &str,
-    command: &BulkCommand,
-    selection: &wire::Selection,
+    command: &BulkOperation,
 ) -> Result<wire::BulkDone, Problem> {
     let (BulkTarget { filter, reason, dry_run }, bulk) = command.clone().checked()?;
-    let options = to.bulk_options(&filter, selection)?;
+    let options = to.bulk_options(&filter)?;
     let mut page = to.list_with(filter, options).await?;
     let mut restarted = Vec::new();
     if matches!(bulk, Bulk::Same(Command::Abort)) {
-        let lines = page.transactions.extract_if(.., |line| line.extra.restarted);
-        restarted.extend(lines.map(|line| line.base.gid));
+        let lines = page.transactions.extract_if(.., |line| line.restarted);
+        restarted.extend(lines.map(|line| line.gid));
     }
-    let page = without_details(page);
     let bulk = &bulk;
     let why = (reason.as_str(), by);
     let next = page.next;
     let unchecked = page.unchecked;
     let mut done = wire::BulkDone { dry_run, next, unchecked, ..wire::BulkDone::default() };
-    let is_done = |line: &wire::TransactionLine| bulk.is_done(line.state);
+    let is_done = |line: &wire::ListedTransaction| bulk.is_done(line.state);
     let (already, lines): (Vec<_>, Vec<_>) = page.transactions.into_iter().partition(is_done);
     done.already = already.into_iter().map(|line| line.gid).collect();
     let results = lines.into_iter().map(|line| async move {
         let forwarded = |()| {
-            let command = command.clone().into();
+            let command = command.for_holder().into();
             let scope = to.scope.clone();
             ForwardedCommand::Bulk { command, scope }.to(&line.gid, by)
         };
@@ -271,7 +271,7 @@ async fn run(
 /// Gives one transaction its commands, or in a dry run checks whether it would accept them. Returns
 /// the first warning. If one branch refuses, the others still get their commands.
 async fn run_one(
-    to: Scoped<'_>,
+    to: ScopedApi<'_>,
     why: (&str, &str),
     gid: &str,
     bulk: &Bulk,

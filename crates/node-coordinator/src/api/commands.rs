@@ -3,7 +3,7 @@
 //!
 //! The machine alone cannot judge every command: it does not know whether the log has lost records
 //! in a restore, or whether a call is queued for a worker. Those checks are made here. The callers
-//! are the request handlers of `Scoped` and `Coordinator`; bulk commands also use the queries here
+//! are the request handlers of `ScopedApi` and `Coordinator`; bulk commands also use the queries here
 //! that select a transaction's stuck or lost branches.
 
 use std::time::{Duration, Instant};
@@ -41,7 +41,7 @@ impl Api {
         command: Command,
         (reason, by): (&str, &str),
         wait_ms: u64,
-    ) -> Result<wire::Transaction, Rejected> {
+    ) -> Result<wire::TransactionView, Rejected> {
         if let Command::CommitWith(commit) = command {
             return Box::pin(self.commit(gid, commit, (reason, by), wait_ms)).await;
         }
@@ -123,7 +123,7 @@ impl Api {
         commit: Box<CommitRequest>,
         reason_and_caller: (&str, &str),
         wait_ms: u64,
-    ) -> Result<wire::Transaction, Rejected> {
+    ) -> Result<wire::TransactionView, Rejected> {
         self.check_begun(gid).await?;
         let command = Command::CommitWith(commit);
         let detail = ResponseDetail::WithBranches;
@@ -143,7 +143,7 @@ impl Api {
         (reason, by): (&str, &str),
         detail: ResponseDetail,
         wait_ms: u64,
-    ) -> Result<wire::Transaction, Rejected> {
+    ) -> Result<wire::TransactionView, Rejected> {
         let resolves = matches!(command, Command::Resolve { .. });
         let waiting = self.runs.callers().wait(detail);
         let input = command_input(waiting.request, command, reason, by);
@@ -179,7 +179,7 @@ impl Api {
         commit: &CommitRequest,
         reason_and_caller: (&str, &str),
         wait_ms: u64,
-    ) -> Result<wire::Transaction, Rejected> {
+    ) -> Result<wire::TransactionView, Rejected> {
         use wire::BranchState::{Finished, ReadOnly, Resolved, Skipped};
         let asked = Instant::now();
         let each_ms = APPLIED_WITHIN_MS.min(wait_ms);
@@ -296,7 +296,7 @@ impl Api {
         branch: Branch,
         rules: Option<Rules>,
         wait_ms: u64,
-    ) -> Result<(bool, wire::Transaction), Rejected> {
+    ) -> Result<(bool, wire::TransactionView), Rejected> {
         let name = branch.name.clone();
         self.resources.check_known(std::slice::from_ref(&branch))?;
         // The new branch could get the id of one that was added in the lost period.
@@ -329,7 +329,7 @@ impl Api {
 
     /// If an earlier run decided this abort, adds when that was, and that the gid keeps this
     /// answer.
-    pub(super) async fn date_abort(&self, aborted: &mut wire::Transaction, run: RunId) {
+    pub(super) async fn date_abort(&self, aborted: &mut wire::TransactionView, run: RunId) {
         let known =
             self.runs.look(&aborted.gid).await.ok().flatten().and_then(|(saved, _)| saved.known);
         // After a collision a transaction has a later run id, but it is still the same request.

@@ -20,13 +20,13 @@ use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Duration, Instant};
 
-use super::scoped::Scoped;
+use super::scoped::ScopedApi;
 use crate::model::checks::trace::Trace;
 
 /// Forwards a snapshot transaction to the cluster's owner (leader), because only that node takes
 /// cuts.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct ReadSnapshot(wire::BeginTransaction);
+pub(crate) struct ReadSnapshot(wire::TransactionRequest);
 
 /// How long a cut is kept if the request does not say it, and at most.
 const KEEP_MS: u64 = 60_000;
@@ -36,10 +36,10 @@ const KEEP_MS_MAX: u64 = 3_600_000;
 impl Call for ReadSnapshot {
     const NAME: &'static str = "read-snapshot";
     const MAY_REPEAT: bool = true;
-    type Response = wire::Transaction;
+    type Response = wire::TransactionView;
 }
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Takes a consistent cut, and keeps it until it is released or expires. Its id begins with the
     /// first prefix.
     ///
@@ -96,13 +96,14 @@ impl Scoped<'_> {
     /// Runs a transaction with the isolation `snapshot`, at the holder of its gid.
     pub(super) async fn read_snapshot(
         self,
-        wanted: wire::BeginTransaction,
+        mut wanted: wire::TransactionRequest,
         trace: &Trace,
         permit: &dyn Permit,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         let begin = self.checked_begin(wanted.clone(), trace, permit)?;
         self.api.isolation.check_snapshot_gid(&begin).await?;
-        let call = ReadSnapshot(wire::BeginTransaction { gid: Some(begin.gid.clone()), ..wanted });
+        wanted.gid = Some(begin.gid.clone());
+        let call = ReadSnapshot(wanted);
         self.api.role.run_at_owner(call, self.api.isolation.read_snapshot(begin)).await
     }
 
@@ -110,7 +111,7 @@ impl Scoped<'_> {
     pub(crate) async fn read_for_share(
         self,
         ReadSnapshot(wanted): ReadSnapshot,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         self.api.role.ownership().check().await?;
         let begin = self.checked_begin(wanted, &Trace::default(), &Unlimited)?;
         self.api.isolation.read_snapshot(begin).await

@@ -7,10 +7,13 @@
 //! still run.
 
 use handfast_core::transaction::{Known, Live, Saved};
-use handfast_node_base::problem::{Problem, codes};
+use handfast_node_base::{
+    platform::scope::Hide as _,
+    problem::{Problem, codes},
+};
 use handfast_wire as wire;
 
-use super::{Api, scoped::Scoped};
+use super::{Api, scoped::ScopedApi};
 use crate::model::{Begin, Rejected, replay, view::details};
 
 /// Why labels do not work yet, and the cure.
@@ -20,7 +23,11 @@ pub(super) const NOT_MIGRATED: &str = "the store is not migrated yet: upgrade al
 impl Api {
     /// Adds checked labels to a new transaction. Labels are outside the request's fingerprint, so a
     /// repeated request keeps the first labels.
-    pub fn add_labels(&self, begin: &mut Begin, checked: wire::Labels) -> Result<(), Problem> {
+    pub(super) fn add_labels(
+        &self,
+        begin: &mut Begin,
+        checked: wire::Labels,
+    ) -> Result<(), Problem> {
         if checked.is_empty() {
             return Ok(());
         }
@@ -53,34 +60,32 @@ impl Api {
     }
 }
 
-impl Scoped<'_> {
-    /// The labels, failures and restarts of a transaction. One without records has none.
-    #[doc(hidden)]
-    pub async fn details(self, gid: &str) -> Result<wire::TransactionDetails, Problem> {
+impl ScopedApi<'_> {
+    /// Adds a transaction's labels, failures and restarts to its view. One without records has none.
+    pub async fn add_details(self, view: &mut wire::TransactionView) -> Result<(), Problem> {
+        let gid = &view.gid;
         self.scope.check_name("gid", gid)?;
         let (saved, live) = self.api.look_or_replay(gid).await?.unwrap_or_default();
         let is_in_scope =
             |known: &Known| self.scope.has_transaction(gid, known.saga(), known.own_resources());
-        let Some(known) = saved.known.filter(is_in_scope) else {
-            return Ok(wire::TransactionDetails::default());
-        };
-        self.scope.hidden(Ok(details::of_transaction(&known, &live)))
+        if let Some(known) = saved.known.filter(is_in_scope) {
+            details::add_details(view, &known, &live);
+            view.step_failures.hide(self.scope);
+        }
+        Ok(())
     }
 }
 
-/// The labels of a request that begins a transaction, without the empty ones.
-pub(super) fn checked_labels(
-    wanted: &wire::BeginTransaction,
-    given: wire::Labels,
-) -> Result<wire::Labels, Problem> {
-    if given.is_empty() {
-        return Ok(given);
+/// Checks the labels of a request that begins a transaction, and removes the empty ones.
+pub(super) fn check_labels(wanted: &mut wire::TransactionRequest) -> Result<(), Problem> {
+    if wanted.labels.is_empty() {
+        return Ok(());
     }
-    let labels = handfast_saga::labels::checked(given)
+    wanted.labels = handfast_saga::labels::checked(std::mem::take(&mut wanted.labels))
         .map_err(|detail| Problem::new(&codes::BAD_LABEL, detail))?;
-    if !labels.is_empty() && wanted.isolation == Some(wire::TransactionIsolation::Snapshot) {
+    if !wanted.labels.is_empty() && wanted.isolation == Some(wire::TransactionIsolation::Snapshot) {
         let detail = "`labels`: a snapshot is not recorded, so it keeps none";
         return Err(Problem::new(&codes::BAD_LABEL, detail).cure("Leave the labels out."));
     }
-    Ok(labels)
+    Ok(())
 }

@@ -12,19 +12,19 @@ use handfast_node_base::{
 };
 use handfast_wire::{self as wire, join::JoinHeader};
 
-use super::{scoped::Scoped, sessions::AddedSession, transactions::OperatorCommand};
+use super::{scoped::ScopedApi, sessions::AddedSession, transactions::OperatorCommand};
 use crate::model::{Present, Rejected, checks, view};
 
-/// One transaction, as one run of a called service may use it. The methods are those of [`Scoped`].
+/// One transaction, as one run of a called service may use it. The methods are those of [`ScopedApi`].
 pub struct Joined<'a> {
     /// The service's own scope.
     scope: &'a Scope,
-    unscoped: Scoped<'a>,
+    unscoped: ScopedApi<'a>,
     present: Present,
     joiner: Joiner,
 }
 
-impl<'a> Scoped<'a> {
+impl<'a> ScopedApi<'a> {
     /// Checks a ticket for the transaction `gid`. `owner` names the run of the service's handler.
     ///
     /// # Errors
@@ -38,7 +38,7 @@ impl<'a> Scoped<'a> {
         let bad = |detail: &str| Problem::new(&codes::BAD_TICKET, detail);
         checks::check_owner(owner)
             .map_err(|_| bad("`Handfast-Owner` must have 1 to 64 letters, digits and `. _ - :`"))?;
-        let unscoped = Scoped { scope: &Scope::ALL, ..self };
+        let unscoped = ScopedApi { scope: &Scope::ALL, ..self };
         unscoped.check_gid(gid).await?;
         Box::pin(unscoped.await_opening(gid)).await?;
         // The same answer whether the transaction exists or not.
@@ -62,10 +62,10 @@ impl Joined<'_> {
         let rules = self.unscoped.api.resources.get(&branch.resource).map(|it| &it.responses);
         checks::check_joined(&self.present, &self.joiner.call, &branch, rules)?;
         // A start runs with the rights of the service that adds it.
-        let scoped = Scoped { scope: self.scope, ..self.unscoped };
+        let scoped = ScopedApi { scope: self.scope, ..self.unscoped };
         let added = scoped.add_to(&self.present, branch, Some(&self.joiner)).await;
         let (is_added, known) = self.scope.hidden(added)?;
-        Ok((is_added, self.own_part(known)))
+        Ok((is_added, self.own_part(known.into())))
     }
 
     /// Adds a branch that the service prepares in its own database connection.
@@ -95,11 +95,11 @@ impl Joined<'_> {
     ) -> Result<wire::Transaction, Problem> {
         // Unlike the owner, a service cannot know that it has not committed in the lost period.
         if self.unscoped.api.runs.held(&self.present.gid).await?.is_some() {
-            return Ok(self.own_part(view::recorded(&self.present.gid)));
+            return Ok(self.own_part(view::recorded(&self.present.gid).into()));
         }
         let command = OperatorCommand::AbortWith(wanted);
         match self.scope.hidden(self.unscoped.command(&self.present.gid, command, by).await) {
-            Ok(known) => Ok(self.own_part(known)),
+            Ok(known) => Ok(self.own_part(known.into())),
             Err(mut problem) => {
                 let known = &mut problem.wire_mut().transaction;
                 *known = known.take().map(|known| self.own_part(*known).into());
@@ -118,7 +118,7 @@ impl Joined<'_> {
             (reason.branch, reason.body) = (None, None);
             reason.message = "the transaction is aborted; its owner can see why".into();
         }
-        let bare = view::unknown(&gid);
+        let bare = view::unknown(&gid).into();
         wire::Transaction { outcome, state, reason, branches, joinable: true, ..bare }
     }
 }

@@ -24,7 +24,7 @@ use handfast_node_base::{
 use handfast_wire::{self as wire, fence::Dialect};
 use tokio::time::sleep;
 
-use super::{Api, scoped::Scoped};
+use super::{Api, scoped::ScopedApi};
 use crate::{
     leases::{
         AskLease, CheckLeased, CheckedWork, DEADLINES_MS, DEFAULT_DEADLINE_MS, LeasedRun,
@@ -65,9 +65,8 @@ impl Drop for TraceGuard<'_> {
     }
 }
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Fails with `take_lease` if leases are on, for a client that has offered to take one.
-    #[doc(hidden)]
     pub fn check_leases_off(self) -> Result<(), Problem> {
         if self.has_leases_on() {
             return Err(Problem::new(&codes::TAKE_LEASE, "session leases are on for this token"));
@@ -176,28 +175,23 @@ impl Scoped<'_> {
         gid: &str,
         wanted: wire::OpenLeased,
         trace: &Trace,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         let wire::OpenLeased { owner, leased, .. } = wanted;
         if leased.is_decide_sent {
             return Err(wrong_shape("`:open` takes no `is_decide_sent`".into()));
         }
-        let request = wire::BeginTransaction {
-            gid: Some(gid.into()),
-            open: true,
-            owner: Some(owner.clone()),
-            joinable: true,
-            sessions: leased
-                .sessions
-                .iter()
-                .map(|it| (it.name.clone(), it.resource.clone()))
-                .collect(),
-            ..wire::BeginTransaction::default()
-        };
+        let mut request = wire::TransactionRequest::default();
+        request.gid = Some(gid.into());
+        request.open = true;
+        request.owner = Some(owner.clone());
+        request.joinable = true;
+        request.sessions =
+            leased.sessions.iter().map(|it| (it.name.clone(), it.resource.clone())).collect();
         self.check_work(gid, &leased).await?;
         self.check_names(&leased)?;
         let api = self.api;
         let now_ms = self.api.runs.now_ms();
-        let mut begin = self.rules.begin(request, trace, now_ms)?;
+        let mut begin = self.rules.check_request(request, trace, now_ms)?;
         let checked = api.leases.check(CheckLeased { gid: gid.into(), work: leased.clone() });
         let CheckedWork::Undecided { run, left_ms, .. } = checked.await? else {
             let ended = self.view_in_scope(gid).await;
@@ -223,7 +217,7 @@ impl Scoped<'_> {
         gid: &str,
         (mut work, own_commits): (wire::LeasedWork, &[String]),
         abort: Option<Refusal>,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         self.check_work(gid, &work).await?;
         if let Err(wrong) = self.check_names(&work) {
             if abort.is_none() && !work.is_decide_sent {
@@ -266,14 +260,14 @@ impl Scoped<'_> {
 
     /// The transaction, if it is in the token's scope. Once a lease has ended, no secret shows that
     /// a gid belongs to the caller.
-    async fn view_in_scope(self, gid: &str) -> Option<wire::Transaction> {
+    async fn view_in_scope(self, gid: &str) -> Option<wire::TransactionView> {
         self.content_in_scope(gid).await.ok()?;
         self.api.execution.known_view(gid).await
     }
 
     /// Waits for the `:open` of a leased gid. A service can get the ticket before the node has it.
     pub(super) async fn await_opening(self, gid: &str) -> Result<(), Problem> {
-        if !Scoped::new(self.api, self.rules, &Scope::ALL).ask_lease(gid, None).await? {
+        if !ScopedApi::new(self.api, self.rules, &Scope::ALL).ask_lease(gid, None).await? {
             return Ok(());
         }
         for _ in 0..LOOKS_MAX {
@@ -364,7 +358,7 @@ impl Api {
         run: RunId,
         begin: Begin,
         left_ms: u64,
-    ) -> Result<wire::Transaction, Rejected> {
+    ) -> Result<wire::TransactionView, Rejected> {
         if self.role.is_stopping() || !self.role.takes_new(&begin.gid) {
             return Err(Rejected::Stopping);
         }
@@ -406,7 +400,7 @@ impl Api {
         &self,
         gid: &str,
         told: Option<TransactionAnswer>,
-    ) -> Result<wire::Transaction, Rejected> {
+    ) -> Result<wire::TransactionView, Rejected> {
         let Some(TransactionAnswer { answer, known }) = told else {
             return Ok(self.execution.known_view(gid).await.unwrap_or_else(|| view::unknown(gid)));
         };
@@ -416,7 +410,12 @@ impl Api {
 
     /// Rolls back the sessions that an aborted transaction's records lack. The node may have
     /// aborted a leased gid before it knew all of its sessions.
-    fn roll_back_unrecorded(&self, known: &wire::Transaction, run: RunId, work: &wire::LeasedWork) {
+    fn roll_back_unrecorded(
+        &self,
+        known: &wire::TransactionView,
+        run: RunId,
+        work: &wire::LeasedWork,
+    ) {
         if known.outcome != wire::Outcome::Aborted {
             return;
         }
@@ -430,7 +429,7 @@ impl Api {
 
     /// Returns when no cut (consistent snapshot) delays a commit of this transaction. Later cuts
     /// wait for its commits.
-    pub(super) async fn until_cuts_pass(&self, committed: &wire::Transaction) {
+    pub(super) async fn until_cuts_pass(&self, committed: &wire::TransactionView) {
         let sessions = committed.branches.iter().filter(|branch| branch.session);
         let ids = sessions.filter_map(|branch| BranchId::parse(&branch.id));
         for id in Vec::from_iter(ids) {
@@ -443,7 +442,7 @@ impl Api {
     /// Gives the marks that an application has just committed a moment to be seen.
     pub(super) async fn await_own_commits(&self, gid: &str) {
         for _ in 0..LOOKS_MAX {
-            let is_committing = |it: wire::Transaction| {
+            let is_committing = |it: wire::TransactionView| {
                 let is_due = |it: &wire::BranchView| it.state == wire::BranchState::InDoubt;
                 it.outcome == wire::Outcome::Committed
                     && it.branches.iter().any(|branch| branch.session && is_due(branch))

@@ -19,11 +19,11 @@ use handfast_node_base::{
 use handfast_wire as wire;
 
 use self::{
-    lines::{recorded, without_details},
+    lines::{page_of, recorded},
     options::ListOptions,
     page::{List, LiveLineDetails, VotingLines},
 };
-use super::{Api, scoped::Scoped, survey::Survey};
+use super::{Api, scoped::ScopedApi, survey::Survey};
 use crate::{
     model::{Rejected, bad_query, view::details::recorded_steps},
     telemetry::is_selected_here,
@@ -32,23 +32,21 @@ use crate::{
 /// Most transactions that are read to count those of a scope.
 const COUNTED_MAX: usize = 2_000;
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// A page of transactions with their labels and current steps, the newest first.
-    #[doc(hidden)]
-    pub async fn list_detailed(
+    pub async fn list(
         self,
-        filter: wire::ListFilter,
-        selection: wire::Selection,
-    ) -> Result<wire::DetailedPage, Problem> {
-        let options = ListOptions::new(&selection, self.api.is_migrated())?;
+        filter: wire::TransactionFilter,
+    ) -> Result<wire::TransactionList, Problem> {
+        let options = ListOptions::new(&filter, self.api.is_migrated())?;
         self.list_with(filter, ListOptions { has_steps: true, ..options }).await
     }
 
     pub(super) async fn list_with(
         self,
-        filter: wire::ListFilter,
+        filter: wire::TransactionFilter,
         options: ListOptions,
-    ) -> Result<wire::DetailedPage, Problem> {
+    ) -> Result<wire::TransactionList, Problem> {
         self.api.role.ownership().check().await?;
         self.check_limit(filter.limit)?;
         self.scope.hidden(self.api.list_with(filter, options, self.scope).await.map_err(bad_query))
@@ -59,18 +57,18 @@ impl Api {
     /// A page of transactions, newest first. `WrongState` means an invalid filter.
     pub async fn list_within(
         self: &Arc<Self>,
-        filter: wire::ListFilter,
+        filter: wire::TransactionFilter,
         scope: &Scope,
-    ) -> Result<wire::TransactionPage, Rejected> {
-        self.list_with(filter, ListOptions::default(), scope).await.map(without_details)
+    ) -> Result<wire::TransactionList, Rejected> {
+        self.list_with(filter, ListOptions::default(), scope).await
     }
 
     pub(super) async fn list_with(
         self: &Arc<Self>,
-        filter: wire::ListFilter,
+        filter: wire::TransactionFilter,
         options: ListOptions,
         scope: &Scope,
-    ) -> Result<wire::DetailedPage, Rejected> {
+    ) -> Result<wire::TransactionList, Rejected> {
         if is_selected_here(&filter) {
             return self.list_troubled(filter, options, scope.clone()).await;
         }
@@ -79,7 +77,7 @@ impl Api {
         let mut away = Blocks::NONE;
         let mut voting = Vec::new();
         if list.begins_in_memory() {
-            let survey = Survey::Voting { filter, scope: scope.clone() };
+            let survey = Survey::Voting { filter: filter.into(), scope: scope.clone() };
             let all = self.role.gather(survey, self.voting(list.clone())).await?;
             (unchecked, away) = (all.unchecked("undecided transactions"), all.missing);
             voting = list.merge(all.found().flatten().collect());
@@ -97,7 +95,7 @@ impl Api {
 
     pub(super) fn list_of(
         &self,
-        filter: wire::ListFilter,
+        filter: wire::TransactionFilter,
         scope: &Scope,
     ) -> Result<List, Rejected> {
         Ok(List::new(filter)?.within(scope).spread(self.runs.scans().has_many_writers()))
@@ -130,11 +128,11 @@ impl Api {
     pub(super) async fn add_live_details(
         &self,
         list: &List,
-        page: &mut wire::DetailedPage,
+        page: &mut wire::TransactionList,
         away: Blocks,
     ) -> Result<(), Rejected> {
-        let lines = page.transactions.iter().filter(|line| List::is_more_in_memory(&line.base));
-        let gids: Vec<_> = lines.map(|line| line.base.gid.clone()).collect();
+        let lines = page.transactions.iter().filter(|line| List::is_more_in_memory(line));
+        let gids: Vec<_> = lines.map(|line| line.gid.clone()).collect();
         if gids.is_empty() {
             return Ok(());
         }
@@ -153,25 +151,25 @@ impl Api {
     /// Reads the steps of the open runs that have none yet, and are not in memory.
     async fn add_recorded_steps(
         &self,
-        page: &mut wire::DetailedPage,
+        page: &mut wire::TransactionList,
         in_memory: &BTreeMap<String, LiveLineDetails>,
     ) -> Result<(), Rejected> {
         let mut lacking = Vec::from_iter(&mut page.transactions);
         lacking.retain(|line| {
-            List::is_more_in_memory(&line.base)
-                && line.extra.steps.is_empty()
-                && !in_memory.contains_key(&line.base.gid)
+            List::is_more_in_memory(line)
+                && line.steps.is_empty()
+                && !in_memory.contains_key(&line.gid)
         });
         if lacking.is_empty() {
             return Ok(());
         }
-        let gids = Vec::from_iter(lacking.iter().map(|line| line.base.gid.clone()));
+        let gids = Vec::from_iter(lacking.iter().map(|line| line.gid.clone()));
         let read = self.runs.read_unless_store_is_down(move |reader| {
             Ok(Vec::from_iter(gids.iter().map(|gid| recorded_steps(&recorded(reader, gid)))))
         });
         let all_steps = read.await?;
         for (line, steps) in lacking.into_iter().zip(all_steps) {
-            line.extra.steps = steps;
+            line.steps = steps;
         }
         Ok(())
     }
@@ -179,15 +177,17 @@ impl Api {
     /// The first transactions of a scope that a filter selects, as one page.
     pub async fn lines_within(
         self: &Arc<Self>,
-        filter: wire::ListFilter,
+        filter: wire::TransactionFilter,
         scope: &Scope,
-    ) -> Result<wire::TransactionPage, Rejected> {
+    ) -> Result<wire::TransactionList, Rejected> {
         const PAGE: u16 = 500;
         let mut lines = Vec::new();
         let mut after = None;
         let mut unchecked = Vec::new();
         for _ in 0..COUNTED_MAX / usize::from(PAGE) {
-            let filter = wire::ListFilter { limit: Some(PAGE.into()), after, ..filter.clone() };
+            let mut filter = filter.clone();
+            filter.limit = Some(PAGE.into());
+            filter.after = after;
             let page = self.list_within(filter, scope).await?;
             lines.extend(page.transactions);
             (after, unchecked) = (page.next, page.unchecked);
@@ -196,6 +196,8 @@ impl Api {
                 break;
             }
         }
-        Ok(wire::TransactionPage { transactions: lines, next: after, unchecked })
+        let mut all = page_of(lines, after);
+        all.unchecked = unchecked;
+        Ok(all)
     }
 }

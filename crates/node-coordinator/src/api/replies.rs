@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use handfast_brokers::{Consumer, Failure, Incoming, Start};
 use handfast_node_base::{platform::scope::Scope, problem::codes};
 
-use super::{Api, scoped::Scoped};
+use super::{Api, scoped::ScopedApi};
 use crate::{
     model::{VersionedTable, checks::Rules},
     resources::brokers::{Publisher, read_reply},
@@ -107,7 +107,7 @@ impl ReplyConsumer {
             }
         };
         let by = format!("a reply at {resource}");
-        let all = Scoped::new(&self.api, &self.rules, &Scope::ALL);
+        let all = ScopedApi::new(&self.api, &self.rules, &Scope::ALL);
         let mut has_warned = false;
         while let Err(problem) = all.reply(gid, reply.clone(), &by).await {
             self.check_active().await?;

@@ -12,9 +12,9 @@ use handfast_node_base::{
 use handfast_saga::{WAIT_MS_MAX, span, time_ms};
 use handfast_wire as wire;
 
-use super::scoped::Scoped;
+use super::scoped::ScopedApi;
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Returns the machine's command, and the operator's reason for it.
     pub(super) async fn checked_reschedule(
         self,

@@ -1,4 +1,4 @@
-//! Defines [`Scoped`], the handle through which one token uses transactions and resources, and its
+//! Defines [`ScopedApi`], the handle through which one token uses transactions and resources, and its
 //! checks of access. A *scope* limits a token to some resources, sagas and gid prefixes, so that
 //! teams can share a node.
 //!
@@ -32,10 +32,10 @@ use crate::model::{
     checks::{Rules, Trace},
 };
 
-/// [`Transactions`](crate::Transactions) within a scope. Each method is the one of the
-/// same name there. It also fails with `out_of_scope`, and then nothing has happened.
+/// The requests about transactions, as a token with one scope may make them. Each method also
+/// fails with `out_of_scope`, and then nothing has happened.
 #[derive(Clone, Copy)]
-pub struct Scoped<'a> {
+pub struct ScopedApi<'a> {
     pub(super) api: &'a Arc<Api>,
     pub(super) rules: &'a Rules,
     pub(super) scope: &'a Scope,
@@ -83,13 +83,12 @@ impl SagaAndResources {
     }
 }
 
-impl<'a> Scoped<'a> {
+impl<'a> ScopedApi<'a> {
     pub(crate) fn new(api: &'a Arc<Api>, rules: &'a Rules, scope: &'a Scope) -> Self {
         Self { api, rules, scope, trace: None }
     }
 
     /// Sets the trace for the spans of a leased transaction, which has no request that begins it.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_trace(self, trace: &'a Trace) -> Self {
         Self { trace: Some(trace), ..self }
@@ -98,7 +97,7 @@ impl<'a> Scoped<'a> {
     /// Gives a new transaction a gid in the scope, if it has none. Returns whether that is new.
     pub(super) async fn fill_gid(
         self,
-        wanted: &mut wire::BeginTransaction,
+        wanted: &mut wire::TransactionRequest,
         permit: &dyn Permit,
     ) -> Result<bool, Problem> {
         // Other requests attach only to a transaction with their own branches.
@@ -112,7 +111,6 @@ impl<'a> Scoped<'a> {
     }
 
     /// Whether a transaction that exists is in scope.
-    #[doc(hidden)]
     pub async fn has(self, gid: &str) -> Result<bool, Problem> {
         let checked = match self.scope.resources().is_some() && !self.api.role.holds(gid) {
             true => with_lookup_timeout(self.show(gid, false)).await.map(drop),

@@ -26,7 +26,7 @@ use super::{
         lines::is_in_scope,
         options::{ListOptions, label_word},
     },
-    scoped::Scoped,
+    scoped::ScopedApi,
     survey::Survey,
 };
 use crate::model::{Rejected, is_made_for, marked_run};
@@ -101,9 +101,10 @@ impl Api {
         if let Ok(word) = label_word(text) {
             let mut options = ListOptions::default();
             options.selection.words.push(word);
-            let filter = wire::ListFilter { limit: limit.try_into().ok(), ..Default::default() };
+            let mut filter = wire::TransactionFilter::default();
+            filter.limit = limit.try_into().ok();
             let page = self.list_with(filter, options, scope).await?;
-            gids.extend(page.transactions.into_iter().map(|line| line.base.gid));
+            gids.extend(page.transactions.into_iter().map(|line| line.gid));
         }
         let prefix = labels::prefix(text);
         let found = self.runs.read_unless_store_is_down(move |reader| {
@@ -151,9 +152,8 @@ impl Api {
     }
 }
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Whether a transaction has this gid.
-    #[doc(hidden)]
     pub async fn exists(self, gid: &str) -> Result<bool, Problem> {
         if check_name(gid).is_err() {
             return Ok(false);

@@ -22,7 +22,7 @@ use handfast_participants as participants;
 use handfast_wire as wire;
 use tokio::time::timeout;
 
-use super::{Api, scoped::Scoped};
+use super::{Api, scoped::ScopedApi};
 use crate::model::{
     Present, Rejected,
     checks::{self, Trace},
@@ -41,16 +41,15 @@ pub enum AddedSession {
     NotTaken(Box<wire::Transaction>),
 }
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Opens a transaction that has an `owner` or `sessions`, and hands out what the caller needs
     /// for these.
     pub(super) async fn open(
         self,
-        (mut wanted, is_new): (wire::BeginTransaction, bool),
-        labels: &wire::Labels,
+        (mut wanted, is_new): (wire::TransactionRequest, bool),
         trace: &Trace,
         permit: &dyn Permit,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         let sessions = wanted.sessions.clone();
         for (name, resource) in &sessions {
             // The request that adds the session waits for the lock, or says what is wrong.
@@ -64,7 +63,6 @@ impl Scoped<'_> {
         let asks = wanted.ask.is_some();
         let mut begin = self.checked_begin(wanted, trace, permit)?;
         begin.is_new |= is_new;
-        self.api.add_labels(&mut begin, labels.clone())?;
         self.fix_starts(&mut begin, 0).await?;
         let gid = begin.gid.clone();
         let mut opened = match is_try {
@@ -111,7 +109,7 @@ impl Scoped<'_> {
         self.scope.hidden(self.add_session_to(&present, wanted, None).await)
     }
 
-    /// As [`Scoped::add_session`], once the caller is known to have the right.
+    /// As [`ScopedApi::add_session`], once the caller is known to have the right.
     pub(super) async fn add_session_to(
         self,
         present: &Present,
@@ -159,7 +157,7 @@ impl Api {
                 && let Some(aborted) =
                     self.give_way(&present.gid.as_str().into(), why.clone()).await?
             {
-                return Ok(AddedSession::NotTaken(Box::new(aborted)));
+                return Ok(AddedSession::NotTaken(Box::new(aborted.into())));
             }
             let code = codes::find(&why.code).unwrap_or(&codes::RESOURCE_LOCKED);
             let cure = "The transaction is still open: send this request again, or abort it.";
@@ -167,7 +165,7 @@ impl Api {
         }
         let (is_taken, known) = self.add(&present.gid, branch, None, wait_ms).await?;
         let added = known.branches.iter().find(|one| is_taken && one.name == name);
-        let Some(added) = added else { return Ok(AddedSession::NotTaken(Box::new(known))) };
+        let Some(added) = added else { return Ok(AddedSession::NotTaken(Box::new(known.into()))) };
         let deadline_ms = present.plan.terms.deadline_ms.unwrap_or_default();
         self.statements(&present.gid, added, deadline_ms).await.map(AddedSession::Ready)
     }
@@ -200,7 +198,7 @@ impl Api {
         &self,
         gid: &Arc<str>,
         why: Refusal,
-    ) -> Result<Option<wire::Transaction>, Rejected> {
+    ) -> Result<Option<wire::TransactionView>, Rejected> {
         let known = self.runs.known(gid).await?;
         let session = known.and_then(|known| {
             let mut branches = (0..).take(known.branches.len());

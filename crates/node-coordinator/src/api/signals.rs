@@ -23,14 +23,14 @@ use handfast_node_base::{
     template::{self, Strictness},
 };
 use handfast_saga::{signals::accepts_with, template::strings_in};
-use handfast_wire::{self as wire, RawJson, ReceiptStatus, ReplyOp, ReplyResult};
+use handfast_wire::{self as wire, AcknowledgementStatus, RawJson, ReplyOp, ReplyResult};
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
 
 use self::same_json::is_same_json;
 use super::{
     at_holder::ForwardedCommand,
-    scoped::{SagaAndResources, Scoped},
+    scoped::{SagaAndResources, ScopedApi},
 };
 use crate::{
     execution::calls,
@@ -43,7 +43,7 @@ const CANCEL_WAITS: Duration = Duration::from_secs(2);
 /// How often it asks for that result.
 const CANCEL_ASKS_EVERY: Duration = Duration::from_millis(10);
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Sends a signal to the wait that has its name. `by` says who sent it, for the log. After a
     /// restart, the newest try gets it.
     ///
@@ -54,7 +54,7 @@ impl Scoped<'_> {
         gid: &str,
         signal: wire::SendSignal,
         by: &str,
-    ) -> Result<wire::Receipt, Problem> {
+    ) -> Result<wire::Acknowledgement, Problem> {
         let sent = async {
             self.check_transaction(gid).await?;
             let forwarded = |()| ForwardedCommand::Signal(signal.clone()).to(gid, by);
@@ -72,7 +72,7 @@ impl Scoped<'_> {
         gid: &str,
         signal: &wire::SendSignal,
         by: &str,
-    ) -> Result<wire::Receipt, Problem> {
+    ) -> Result<wire::Acknowledgement, Problem> {
         let data = bounded("data", compact(&signal.data))?;
         let now_ms = self.arrival_ms(gid);
         let known = self.api.runs.known(gid).await?;
@@ -85,8 +85,11 @@ impl Scoped<'_> {
             && let Some(branch) = ignoring_wait(known, &signal.name, &data)?
         {
             tracing::debug!(gid, by, branch, "a signal is ignored");
-            let ignored = receipt(gid, branch, Receipt::Repeated { differs: false });
-            return Ok(wire::Receipt { ignored: true, ..ignored });
+            return Ok(wire::Acknowledgement::new(
+                gid.into(),
+                branch,
+                AcknowledgementStatus::Ignored,
+            ));
         }
         self.api.runs.loss().check_signal(gid, known.as_ref())?;
         if known.is_some_and(|known| misses_its_wait(&known, &signal.name, now_ms)) {
@@ -102,10 +105,10 @@ impl Scoped<'_> {
     /// that `first` finds in the records.
     async fn compare_repeat(
         self,
-        mut receipt: wire::Receipt,
+        mut receipt: wire::Acknowledgement,
         data: &str,
         first: impl Fn(&Known, Index) -> Option<&str>,
-    ) -> Result<wire::Receipt, Problem> {
+    ) -> Result<wire::Acknowledgement, Problem> {
         if receipt.differs
             && let Some(known) = self.api.runs.known(&receipt.gid).await?
             && let Some(first) = index_of(&known, &receipt.branch).and_then(|at| first(&known, at))
@@ -126,7 +129,7 @@ impl Scoped<'_> {
         gid: &str,
         reply: wire::SendReply,
         by: &str,
-    ) -> Result<wire::Receipt, Problem> {
+    ) -> Result<wire::Acknowledgement, Problem> {
         let content = self.check_transaction(gid).await?;
         let forwarded = |reply| ForwardedCommand::Reply(reply).to(gid, by);
         let here = |reply| self.reply_here((gid, content), reply, by);
@@ -138,7 +141,7 @@ impl Scoped<'_> {
         (gid, content): (&str, Option<SagaAndResources>),
         reply: wire::SendReply,
         by: &str,
-    ) -> Result<wire::Receipt, Problem> {
+    ) -> Result<wire::Acknowledgement, Problem> {
         let wire::SendReply { branch, op, result, output, reason } = reply;
         let known = self.api.runs.known(gid).await?;
         let branch = known.as_ref().and_then(|known| self.named(known, &branch)).unwrap_or(branch);
@@ -190,7 +193,7 @@ impl Scoped<'_> {
         gid: &str,
         wire::CancelDelivery { branch }: wire::CancelDelivery,
         by: &str,
-    ) -> Result<wire::Receipt, Problem> {
+    ) -> Result<wire::Acknowledgement, Problem> {
         self.check_transaction(gid).await?;
         if self.api.runs.loss().holds_gid(gid) {
             let detail = "the node's log has lost its end, and the delivery may have left since";
@@ -237,7 +240,7 @@ impl Scoped<'_> {
         gid: &str,
         command: Command,
         reason: (&str, &str),
-    ) -> Result<wire::Receipt, Problem> {
+    ) -> Result<wire::Acknowledgement, Problem> {
         let answer = self.send_command(gid, command.clone(), reason).await?;
         self.respond(gid, &command, answer)
     }
@@ -265,7 +268,7 @@ impl Scoped<'_> {
         gid: &str,
         command: &Command,
         answer: Option<Answer>,
-    ) -> Result<wire::Receipt, Problem> {
+    ) -> Result<wire::Acknowledgement, Problem> {
         let name = command.name();
         let signal = match command {
             Command::Signal { name, .. } => name,
@@ -354,13 +357,15 @@ fn is_missed(known: &Known, at: Index, now_ms: u64) -> bool {
         && is_over_before_turn(known, at, now_ms)
 }
 
-fn receipt(gid: &str, branch: String, status: Receipt) -> wire::Receipt {
+fn receipt(gid: &str, branch: String, status: Receipt) -> wire::Acknowledgement {
     let (status, differs) = match status {
-        Receipt::Taken => (ReceiptStatus::Taken, false),
-        Receipt::Kept => (ReceiptStatus::Kept, false),
-        Receipt::Repeated { differs } => (ReceiptStatus::Repeated, differs),
+        Receipt::Taken => (AcknowledgementStatus::Taken, false),
+        Receipt::Kept => (AcknowledgementStatus::Kept, false),
+        Receipt::Repeated { differs } => (AcknowledgementStatus::Repeated, differs),
     };
-    wire::Receipt { gid: gid.into(), branch, status, differs, ignored: false }
+    let mut receipt = wire::Acknowledgement::new(gid.into(), branch, status);
+    receipt.differs = differs;
+    receipt
 }
 
 fn unknown_signal(signal: &str, names: &[String]) -> Problem {

@@ -13,7 +13,7 @@ use handfast_core::{
 };
 use handfast_node_base::problem::{Problem, codes};
 
-use super::{details::NOT_MIGRATED, scoped::Scoped, transactions::note_gid};
+use super::{details::NOT_MIGRATED, scoped::ScopedApi, transactions::note_gid};
 use crate::{
     execution::starts::StartingTransaction,
     model::{
@@ -22,10 +22,9 @@ use crate::{
     },
 };
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Fixes the starts of a transaction to which `depth` starts have led. A repeated request gets
     /// the answer of its transaction, also if a new one would be refused.
-    #[doc(hidden)]
     pub async fn fix_starts(self, begin: &mut Begin, depth: u32) -> Result<(), Problem> {
         // Boxed, because every request holds this future, and few come there.
         if has_starts(begin)
@@ -38,7 +37,6 @@ impl Scoped<'_> {
     }
 
     /// Fixes the starts that have no terms yet. It does not look the gid up, so any node can do it.
-    #[doc(hidden)]
     pub async fn fix_new_starts(self, begin: &mut Begin, depth: u32) -> Result<(), Problem> {
         let Some(terms) = &begin.terms else { return Ok(()) };
         let outputs = other_values(&begin.gid, None).collect();

@@ -26,7 +26,8 @@ use super::Api;
 /// How long the timers of a share may take to fire when the test clock is moved.
 const FIRED_WITHIN: Duration = Duration::from_secs(60);
 
-/// A question to all shares. Each answers as the method of the same name.
+/// A question to all shares. Each answers as the method of the same name. A filter has no labels
+/// and times, which the asking node applies, and which a node of 0.5.0 would refuse.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Survey {
@@ -55,9 +56,9 @@ impl Survey {
         }
         match self {
             Self::Voting { filter, scope } => {
-                found!(here.voting(here.list_of(filter, &scope)?).await?)
+                found!(here.voting(here.list_of(filter.into(), &scope)?).await?)
             }
-            Self::Troubled { filter, scope } => found!(here.troubled(filter, scope).await?),
+            Self::Troubled { filter, scope } => found!(here.troubled(filter.into(), scope).await?),
             Self::Latest { gids } => found!(here.latest(gids).await?),
             Self::Census {} => found!(here.census().await?),
             Self::TroublesWithin { scope, gids } => {

@@ -25,10 +25,9 @@ use handfast_wire as wire;
 
 use super::{
     at_holder::{ForwardedCommand, ShowTransaction},
-    details::checked_labels,
+    details::check_labels,
     leases::caller_abort,
-    lists::{lines::without_details, options::ListOptions},
-    scoped::Scoped,
+    scoped::ScopedApi,
 };
 use crate::{
     model::{
@@ -48,7 +47,7 @@ pub enum OperatorCommand {
     Commit(wire::Because),
     /// Aborts a transaction that is not decided.
     Abort(wire::Because),
-    /// An application's commit, for a dry run. To carry it out, use [`Scoped::commit`].
+    /// An application's commit, for a dry run. To carry it out, use [`ScopedApi::commit`].
     CommitWith(wire::CommitTransaction),
     /// As `Abort`, with all that a caller can say.
     AbortWith(wire::AbortTransaction),
@@ -74,29 +73,17 @@ pub enum OperatorCommand {
     Reschedule(wire::Reschedule),
 }
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Runs a transaction. A gid that the node makes begins with the first prefix.
     pub async fn begin(
         self,
-        wanted: wire::BeginTransaction,
+        mut wanted: wire::TransactionRequest,
         trace: &Trace,
         permit: &dyn Permit,
-    ) -> Result<wire::Transaction, Problem> {
-        self.begin_labelled(wanted, wire::Labels::new(), trace, permit).await
-    }
-
-    /// As [`Scoped::begin`], with labels.
-    #[doc(hidden)]
-    pub async fn begin_labelled(
-        self,
-        mut wanted: wire::BeginTransaction,
-        labels: wire::Labels,
-        trace: &Trace,
-        permit: &dyn Permit,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         let begun = async {
-            self.scope.check_begin(&wanted)?;
-            let labels = &checked_labels(&wanted, labels)?;
+            self.scope.check_request(&wanted)?;
+            check_labels(&mut wanted)?;
             self.api.role.ownership().check().await?;
             // Boxed, because every request holds this future.
             let is_new =
@@ -104,19 +91,19 @@ impl Scoped<'_> {
             if wanted.isolation == Some(wire::TransactionIsolation::Snapshot) {
                 return Box::pin(self.read_snapshot(wanted, trace, permit)).await;
             }
-            let forwarded = |mut wanted: wire::BeginTransaction| {
+            let forwarded = |mut wanted: wire::TransactionRequest| {
                 let gid = wanted.gid.get_or_insert_with(|| self.scope.new_gid()).clone();
                 let command = ForwardedCommand::Begin {
+                    labels: std::mem::take(&mut wanted.labels),
                     wanted: wanted.into(),
                     trace: trace.clone(),
-                    labels: labels.clone(),
                     scope: self.scope.clone(),
                 };
                 command.to(&gid, "")
             };
-            let here = |wanted: wire::BeginTransaction| async move {
+            let here = |wanted: wire::TransactionRequest| async move {
                 if wanted.owner.is_some() || wanted.joinable || !wanted.sessions.is_empty() {
-                    return Box::pin(self.open((wanted, is_new), labels, trace, permit)).await;
+                    return Box::pin(self.open((wanted, is_new), trace, permit)).await;
                 }
                 let gid = wanted.gid.clone();
                 let mut begin = match self.checked_begin(wanted, trace, permit) {
@@ -127,7 +114,6 @@ impl Scoped<'_> {
                     }
                 };
                 begin.is_new |= is_new;
-                self.api.add_labels(&mut begin, labels.clone())?;
                 self.fix_starts(&mut begin, 0).await?;
                 self.api.check_and_begin(begin, trace).await
             };
@@ -136,18 +122,19 @@ impl Scoped<'_> {
         self.scope.hidden(begun.await)
     }
 
-    /// Checks a request to begin a transaction, and prepares it for its wait.
-    #[doc(hidden)]
+    /// Checks a request to begin a transaction, and prepares it for its wait. Its labels must be
+    /// checked already.
     pub fn checked_begin(
         self,
-        wanted: wire::BeginTransaction,
+        mut wanted: wire::TransactionRequest,
         trace: &Trace,
         permit: &dyn Permit,
     ) -> Result<Begin, Problem> {
         let made = wanted.gid.is_none().then(|| permit.made_gid()).flatten();
         let is_new = made.as_ref().is_some_and(|made| made.is_new);
-        let wanted = wire::BeginTransaction { gid: wanted.gid.or(made.map(|it| it.gid)), ..wanted };
-        let mut begin = self.rules.begin(wanted, trace, self.api.runs.now_ms())?;
+        wanted.gid = wanted.gid.or(made.map(|it| it.gid));
+        let labels = std::mem::take(&mut wanted.labels);
+        let mut begin = self.rules.check_request(wanted, trace, self.api.runs.now_ms())?;
         begin.is_new |= is_new;
         if !begin.locks.names.is_empty()
             || begin.wait_ms > 0 && self.api.isolation.needs_locks(&begin)
@@ -157,16 +144,16 @@ impl Scoped<'_> {
             permit.wait()?;
         }
         note_gid(&begin.gid);
+        self.api.add_labels(&mut begin, labels)?;
         Ok(begin)
     }
 
-    /// A page of transactions, the newest first.
-    pub async fn list(self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Problem> {
-        self.list_with(filter, ListOptions::default()).await.map(without_details)
-    }
-
     /// The current state of a transaction; for an operator `with_values`.
-    pub async fn show(self, gid: &str, with_values: bool) -> Result<wire::Transaction, Problem> {
+    pub async fn show(
+        self,
+        gid: &str,
+        with_values: bool,
+    ) -> Result<wire::TransactionView, Problem> {
         self.check_gid(gid).await?;
         let forwarded = |()| {
             let show = ShowTransaction { gid: gid.into(), scope: self.scope.clone(), with_values };
@@ -188,20 +175,20 @@ impl Scoped<'_> {
         self,
         gid: &str,
         branch: wire::Branch,
-    ) -> Result<(bool, wire::Transaction), Problem> {
+    ) -> Result<(bool, wire::TransactionView), Problem> {
         self.scope.check_text(&[], std::slice::from_ref(&branch))?;
         self.check_transaction(gid).await?;
         let added = async { self.add_to(&self.api.present(gid).await?, branch, None).await };
         self.scope.hidden(added.await)
     }
 
-    /// As [`Scoped::add`], once the caller is known to have the right.
+    /// As [`ScopedApi::add`], once the caller is known to have the right.
     pub(super) async fn add_to(
         self,
         present: &Present,
         mut branch: wire::Branch,
         joined_by: Option<&Joiner>,
-    ) -> Result<(bool, wire::Transaction), Problem> {
+    ) -> Result<(bool, wire::TransactionView), Problem> {
         let api = self.api;
         let execution = &self.api.execution;
         present.resolve_durations(&mut branch)?;
@@ -244,7 +231,7 @@ impl Scoped<'_> {
         gid: &str,
         mut wanted: wire::CommitTransaction,
         by: &str,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         let own = std::mem::take(&mut wanted.own_commits);
         let leased = wanted.leased.take();
         let Some(work) = leased else { return self.commit_known(gid, wanted, &own, by).await };
@@ -268,7 +255,7 @@ impl Scoped<'_> {
         mut wanted: wire::CommitTransaction,
         own: &[String],
         by: &str,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         self.check_transaction(gid).await?;
         let committed = async {
             self.note_own_commits(gid, own)?;
@@ -303,7 +290,7 @@ impl Scoped<'_> {
         gid: &str,
         command: OperatorCommand,
         by: &str,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         if let OperatorCommand::CommitWith(wanted) = command {
             return Box::pin(self.commit(gid, wanted, by)).await;
         }
@@ -318,7 +305,7 @@ impl Scoped<'_> {
             let known = self.api.command(gid, command, (&reason, by), wait_ms).await;
             let known = known.map_err(|rejected| self.explain(rejected))?;
             if is_abort && known.outcome == wire::Outcome::Committed {
-                return Err(Problem::new(&codes::WRONG_STATE, "it is committed").with(known));
+                return Err(Problem::new(&codes::WRONG_STATE, "it is committed").with(known.into()));
             }
             Ok(known)
         };
@@ -332,7 +319,7 @@ impl Scoped<'_> {
         gid: &str,
         command: &OperatorCommand,
         by: &str,
-    ) -> Result<Option<wire::Transaction>, Problem> {
+    ) -> Result<Option<wire::TransactionView>, Problem> {
         let (reason, is_retryable, work) = match command {
             OperatorCommand::Abort(why) => (&why.reason, false, None),
             OperatorCommand::AbortWith(it) => (&it.reason, it.retryable, it.leased.clone()),

@@ -28,7 +28,7 @@ use handfast_node_base::{
 use handfast_wire as wire;
 use tokio::time::timeout;
 
-use super::{Api, at_holder::ShowTransaction, scoped::Scoped};
+use super::{Api, at_holder::ShowTransaction, scoped::ScopedApi};
 use crate::model::{Begin, Rejected, checks::Trace, known_from, view};
 
 /// The longest pause between two looks at an earlier try. The caller waits for a slower undo by
@@ -49,13 +49,13 @@ struct StoredTries {
     states: Vec<(usize, TryState)>,
 }
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Opens a transaction that has an `owner`, unless another try of its key is in the way.
     pub(super) async fn open_try(
         self,
         begin: Begin,
         trace: &Trace,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         let api = self.api;
         let gid = begin.gid.clone();
         let is_new = begin.is_new;
@@ -70,10 +70,12 @@ impl Scoped<'_> {
             && let Some(later) = self.wait_for_earlier_tries(&gid).await?
         {
             // Without the request's branches, whose undos could hit the work of the later try.
-            let name = Some(gid.clone());
-            let owner = Some("superseded".into());
-            let empty = wire::BeginTransaction { gid: name, open: true, owner, ..<_>::default() };
-            api.check_and_begin(self.rules.begin(empty, trace, api.runs.now_ms())?, trace).await?;
+            let mut empty = wire::TransactionRequest::default();
+            empty.gid = Some(gid.clone());
+            empty.open = true;
+            empty.owner = Some("superseded".into());
+            api.check_and_begin(self.rules.check_request(empty, trace, api.runs.now_ms())?, trace)
+                .await?;
             return self.give_way_to(&gid, &later).await;
         }
         let opened = api.check_and_begin(begin, trace).await?;
@@ -93,7 +95,7 @@ impl Scoped<'_> {
 
     /// Aborts a try before its caller has done any work. The caller is told that the gid belongs to
     /// another owner, so this costs no attempt, and every client goes on to the next try.
-    async fn give_way_to(self, gid: &str, other: &str) -> Result<wire::Transaction, Problem> {
+    async fn give_way_to(self, gid: &str, other: &str) -> Result<wire::TransactionView, Problem> {
         let reason = format!("`{other}` is another try of this work, so this try does not run");
         let by = (&*reason, "the node");
         let wait_ms = self.rules.limits.wait_ms_max;
@@ -140,7 +142,7 @@ impl Scoped<'_> {
     async fn is_repaired(self, gid: &str) -> Result<bool, Problem> {
         use wire::State::{Aborted, Aborting};
         let all = Scope::ALL;
-        let shown = Scoped::new(self.api, self.rules, &all).show_at_holder(gid);
+        let shown = ScopedApi::new(self.api, self.rules, &all).show_at_holder(gid);
         let may_pass = |it: &wire::Problem| it.status == 503 || it.code == codes::UNKNOWN.name;
         match timeout(SHOWN_WITHIN, shown).await {
             Ok(Ok(shown)) => Ok(matches!(shown.state, Aborting | Aborted) && !shown.stuck),

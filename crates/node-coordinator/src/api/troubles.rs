@@ -16,11 +16,7 @@ use handfast_wire as wire;
 
 use super::{
     Api,
-    lists::{
-        lines::{DetailedLine, page_of},
-        options::ListOptions,
-        page::List,
-    },
+    lists::{lines::page_of, options::ListOptions, page::List},
     survey::Survey,
 };
 use crate::{
@@ -63,7 +59,10 @@ impl Api {
         let open = |waiting| {
             let state = Some("open".into());
             let waiting = Some(waiting);
-            self.lines_within(wire::ListFilter { state, waiting, ..Default::default() }, scope)
+            let mut filter = wire::TransactionFilter::default();
+            filter.state = state;
+            filter.waiting = waiting;
+            self.lines_within(filter, scope)
         };
         let (busy, waiting) = tokio::try_join!(open(false), open(true))?;
         let gids = busy.transactions.iter().filter(|_| scope.resources().is_some());
@@ -118,15 +117,16 @@ impl Api {
     /// A page for a filter that [`is_selected_here`].
     pub(super) async fn list_troubled(
         self: &Arc<Self>,
-        filter: wire::ListFilter,
+        filter: wire::TransactionFilter,
         options: ListOptions,
         scope: Scope,
-    ) -> Result<wire::DetailedPage, Rejected> {
+    ) -> Result<wire::TransactionList, Rejected> {
         let wanted = TroubleFilter::new(filter.clone())?;
         let is_spread = self.runs.scans().has_many_writers();
-        let state = filter.state.clone().filter(|state| state != "retrying");
-        List::new(wire::ListFilter { state, ..wire::ListFilter::default() })?;
-        let survey = Survey::Troubled { filter: filter.clone(), scope: scope.clone() };
+        let mut by_state = wire::TransactionFilter::default();
+        by_state.state = filter.state.clone().filter(|state| state != "retrying");
+        List::new(by_state)?;
+        let survey = Survey::Troubled { filter: filter.clone().into(), scope: scope.clone() };
         let all = self.role.gather(survey, self.troubled(filter, scope.clone())).await?;
         let unchecked = all.unchecked("failing transactions");
         let away = all.missing;
@@ -144,12 +144,12 @@ impl Api {
             transactions.retain(|line| options.selects(line));
             if is_spread {
                 // The runs of different shares say nothing about time.
-                transactions.sort_by_key(|line| Reverse(line.base.changed_at_ms));
+                transactions.sort_by_key(|line| Reverse(line.changed_at_ms));
             }
             Ok(page_of(transactions, next))
         });
         let mut page = page.await?;
-        let all = List::new(wire::ListFilter::default())?;
+        let all = List::new(wire::TransactionFilter::default())?;
         page.unchecked.extend(unchecked);
         self.add_live_details(&all, &mut page, away).await?;
         Ok(page)
@@ -158,7 +158,7 @@ impl Api {
     /// The failing runs of this coordinator that belong on a page, and one more if there is one.
     pub(super) async fn troubled(
         self: &Arc<Self>,
-        filter: wire::ListFilter,
+        filter: wire::TransactionFilter,
         scope: Scope,
     ) -> Result<SelectedRuns, Rejected> {
         let wanted = TroubleFilter::new(filter)?;
@@ -199,31 +199,26 @@ fn line_from_log(
     gid: &str,
     options: &ListOptions,
     scope: &Scope,
-) -> Result<Option<DetailedLine>, LogError> {
+) -> Result<Option<wire::ListedTransaction>, LogError> {
     let entries = reader.stream(gid)?;
     let mut saved = Saved::default();
     for record in entries.iter().filter_map(|entry| serde_json::from_str(&entry.body).ok()) {
         saved.apply(&record);
     }
-    let line = |known: Known| {
-        let mut resources = Vec::new();
-        for branch in &known.branches {
-            if !branch.resource.is_empty() && !resources.contains(&branch.resource) {
-                resources.push(branch.resource.clone());
-            }
+    let is_in = |known: &&Known| scope.has_transaction(gid, known.saga(), known.own_resources());
+    let Some(known) = saved.known.as_ref().filter(is_in) else { return Ok(None) };
+    let changed_at_ms = entries.last().map_or(0, |entry| entry.at_ms);
+    let mut line =
+        wire::ListedTransaction::new(gid.into(), view::state(known.state()), changed_at_ms);
+    for branch in &known.branches {
+        if !branch.resource.is_empty() && !line.resources.contains(&branch.resource) {
+            line.resources.push(branch.resource.clone());
         }
-        wire::TransactionLine {
-            gid: gid.into(),
-            state: view::state(known.state()),
-            stuck: known.is_stuck(),
-            stuck_at: view::stuck::stuck_at(&known, &Live::default()),
-            waiting: view::rules::waiting(&known),
-            resources,
-            saga: known.saga().map(String::from),
-            changed_at_ms: entries.last().map_or(0, |entry| entry.at_ms),
-        }
-    };
-    let is_in = |known: &Known| scope.has_transaction(gid, known.saga(), known.own_resources());
-    let extra = options.details(&saved);
-    Ok(saved.known.filter(is_in).map(|known| DetailedLine { base: line(known), extra }))
+    }
+    line.stuck = known.is_stuck();
+    line.stuck_at = view::stuck::stuck_at(known, &Live::default());
+    line.waiting = view::rules::waiting(known);
+    line.saga = known.saga().map(String::from);
+    options.add_details(&mut line, &saved);
+    Ok(Some(line))
 }

@@ -33,7 +33,7 @@ use tokio::{
 };
 
 use self::shares::ListWorkers;
-use super::{Api, Scoped};
+use super::{Api, ScopedApi};
 use crate::{
     model::{Rejected, functions::function_of},
     resources::workers::{
@@ -60,7 +60,7 @@ pub(crate) struct Exchanged {
     has_news: bool,
 }
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Takes a worker's results, renews its leases, and gives it calls. If there is nothing to tell
     /// it, this waits.
     pub async fn poll(

@@ -17,7 +17,7 @@ use crate::model::view;
 
 impl Execution {
     /// Adds when the next attempt or deadline is due, and what the branches wait for.
-    pub(super) fn add_waits(&self, view: &mut wire::Transaction, saved: &Saved, live: &Live) {
+    pub(super) fn add_waits(&self, view: &mut wire::TransactionView, saved: &Saved, live: &Live) {
         use BranchState::{InDoubt, Stuck, Working};
         let known = saved.known.as_ref();
         let Some(run) = view::run(saved, live) else { return };
@@ -73,7 +73,7 @@ impl Execution {
         self.add_deadline(view, run, live);
     }
 
-    fn add_deadline(&self, view: &mut wire::Transaction, run: RunId, live: &Live) {
+    fn add_deadline(&self, view: &mut wire::TransactionView, run: RunId, live: &Live) {
         let deadline = self.runs.table().due_ms(run, Timer::Deadline(run));
         match &mut view.asking {
             Some(asking) => asking.next_attempt_at_ms = deadline,

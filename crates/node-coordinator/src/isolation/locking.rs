@@ -266,7 +266,7 @@ impl NamedLocks {
 
     /// To be called before a view says that a transaction has ended: the caller may want its locks
     /// next.
-    pub(crate) async fn wait_for_release(&self, view: &mut wire::Transaction) {
+    pub(crate) async fn wait_for_release(&self, view: &mut wire::TransactionView) {
         let Self::AtOwner(locks) = self else { return };
         if !has_ended(view) {
             return;
@@ -286,7 +286,7 @@ impl NamedLocks {
 
     /// Asks the owner for the locks of an open transaction that has some, or has just moved here.
     /// An operator may have taken one away.
-    pub(crate) async fn refresh(&self, view: &mut wire::Transaction) {
+    pub(crate) async fn refresh(&self, view: &mut wire::TransactionView) {
         let Self::AtOwner(locks) = self else { return };
         if has_ended(view) || view.locks.is_empty() && locks.table.lock().known.holds(&view.gid) {
             return;
@@ -329,7 +329,7 @@ fn goes_on_without_locks(known: &Known) -> bool {
     !known.finished && !known.needs_locks()
 }
 
-fn has_ended(view: &wire::Transaction) -> bool {
+fn has_ended(view: &wire::TransactionView) -> bool {
     matches!(view.state, wire::State::Committed | wire::State::Aborted)
 }
 

@@ -1,7 +1,7 @@
 //! Validates a request to begin a transaction, and converts it from the API's types into the
 //! core's. A mistake that is found only after some steps have run needs compensations or an
 //! operator, so everything that can be checked is checked first. The API and the stored sagas call
-//! [`Rules::begin`], and the submodules check one subject each. This file also computes the
+//! [`Rules::check_request`], and the submodules check one subject each. This file also computes the
 //! fingerprint by which a repeated request is recognised.
 
 mod calls;
@@ -35,7 +35,7 @@ use handfast_node_base::{
 };
 use handfast_node_features::{events::EVENTS, locks};
 use handfast_participants::Capabilities;
-use handfast_wire::{self as wire, AckWhen, BeginTransaction, Decide, Wait, fence::Dialect};
+use handfast_wire::{self as wire, AckWhen, Decide, TransactionRequest, Wait, fence::Dialect};
 use ring::digest::{SHA256, digest};
 
 use super::{
@@ -109,9 +109,10 @@ impl Rules {
     ///
     /// # Errors
     /// The first error. Nothing has happened.
-    pub fn begin(
+    #[doc(hidden)]
+    pub fn check_request(
         &self,
-        mut request: BeginTransaction,
+        mut request: TransactionRequest,
         trace: &Trace,
         now_ms: u64,
     ) -> Result<Begin, Problem> {
@@ -148,7 +149,7 @@ impl Rules {
         };
         let ack: AckWhen = request.ack.unwrap_or_default();
         let locks = self.locks(&request)?;
-        let BeginTransaction { hold, decide, isolation, .. } = request;
+        let TransactionRequest { hold, decide, isolation, .. } = request;
         Ok(Begin {
             gid,
             is_new,
@@ -165,7 +166,7 @@ impl Rules {
         })
     }
 
-    fn check_names(&self, request: &BeginTransaction) -> Result<(), Problem> {
+    fn check_names(&self, request: &TransactionRequest) -> Result<(), Problem> {
         if let Some(gid) = &request.gid {
             self.check_name("gid", gid)?;
             check_path(gid)?;
@@ -173,7 +174,7 @@ impl Rules {
         request.owner.as_deref().map_or(Ok(()), check_owner)
     }
 
-    fn locks(&self, request: &BeginTransaction) -> Result<WantedLocks, Problem> {
+    fn locks(&self, request: &TransactionRequest) -> Result<WantedLocks, Problem> {
         let names = &request.locks;
         let wait_ms = request.lock_wait_ms;
         if names.len() > LOCKS_MAX {
@@ -218,7 +219,7 @@ impl Rules {
     fn branches(
         &self,
         gid: &str,
-        BeginTransaction { branches: wanted, isolation, sessions, .. }: &BeginTransaction,
+        TransactionRequest { branches: wanted, isolation, sessions, .. }: &TransactionRequest,
         terms: Option<&Terms>,
         now_ms: u64,
     ) -> Result<Vec<Branch>, Problem> {
@@ -387,7 +388,7 @@ fn within(field: &str, asked: Option<u64>, max: u64) -> Result<Option<u64>, Prob
     }
 }
 
-fn check_hold(request: &BeginTransaction) -> Result<(), Problem> {
+fn check_hold(request: &TransactionRequest) -> Result<(), Problem> {
     if request.hold && !request.decide.is_log() {
         let detail = "a transaction can be held only if `decide` is `log`";
         return Err(Problem::new(&codes::DECIDE_UNSUPPORTED, detail));
@@ -403,8 +404,8 @@ fn check_hold(request: &BeginTransaction) -> Result<(), Problem> {
 
 /// Two requests with the same gid are the same if their fingerprints are equal. A fingerprint
 /// covers what a request does, but not how long it waits.
-fn fingerprint(request: &BeginTransaction, is_planned: bool) -> String {
-    let BeginTransaction { hold, decide, open, input, ask, branches, locks, owner, .. } = request;
+fn fingerprint(request: &TransactionRequest, is_planned: bool) -> String {
+    let TransactionRequest { hold, decide, open, input, ask, branches, locks, owner, .. } = request;
     // The fingerprint stays in the log, and personal data could be guessed from it.
     let mut branches = Cow::Borrowed(&branches[..]);
     if branches.iter().any(plan::has_personal_data) {

@@ -39,12 +39,12 @@ pub(crate) use timeline::{add_attempts, add_timeline, dry_record};
 pub(crate) use values::add_values;
 
 /// A transaction of which only the gid is known here. It may not exist.
-pub(crate) fn unknown(gid: &str) -> wire::Transaction {
+pub(crate) fn unknown(gid: &str) -> wire::TransactionView {
     bare(gid, wire::Outcome::Unknown, wire::State::Preparing)
 }
 
 /// A transaction that is in the log, and whose state is not known here.
-pub(crate) fn recorded(gid: &str) -> wire::Transaction {
+pub(crate) fn recorded(gid: &str) -> wire::TransactionView {
     bare(gid, wire::Outcome::Unknown, wire::State::Running)
 }
 
@@ -52,44 +52,20 @@ pub(crate) fn recorded(gid: &str) -> wire::Transaction {
 pub(crate) fn queued(
     gid: &str,
     QueuedTransaction { branches, waits_for }: QueuedTransaction,
-) -> wire::Transaction {
+) -> wire::TransactionView {
     let blocked = waits_for.as_ref().map(|(at, _)| usize::from(*at));
     let branch = |(at, (name, resource)): (usize, &(String, String))| {
         let state = if blocked == Some(at) { BranchState::Working } else { BranchState::Waiting };
         branch::bare(name, resource, String::new(), state)
     };
-    let mut view = wire::Transaction {
-        branches: branches.iter().enumerate().map(branch).collect(),
-        ..unknown(gid)
-    };
+    let mut view = unknown(gid);
+    view.branches = branches.iter().enumerate().map(branch).collect();
     add_turn(&mut view, waits_for);
     view
 }
 
-fn bare(gid: &str, outcome: wire::Outcome, state: wire::State) -> wire::Transaction {
-    wire::Transaction {
-        gid: gid.into(),
-        outcome,
-        state,
-        saga: None,
-        decide: wire::Decide::Log,
-        stuck: false,
-        reason: None,
-        decided_at_ms: None,
-        deadline_at_ms: None,
-        asking: None,
-        locks: Vec::new(),
-        input: None,
-        trace_id: None,
-        branches: Vec::new(),
-        results: Default::default(),
-        timeline: Vec::new(),
-        waiting: Vec::new(),
-        past_no_return: false,
-        joinable: false,
-        join: None,
-        sessions: Default::default(),
-    }
+fn bare(gid: &str, outcome: wire::Outcome, state: wire::State) -> wire::TransactionView {
+    wire::TransactionView::new(gid.into(), outcome, state)
 }
 
 /// The statements of the session branch with this id.
@@ -106,7 +82,7 @@ pub(crate) fn answered(
     gid: &str,
     answer: Answer,
     ack: AckWhen,
-) -> Result<wire::Transaction, Rejected> {
+) -> Result<wire::TransactionView, Rejected> {
     use wire::{Outcome, State};
     match answer {
         Answer::Committed => {
@@ -138,7 +114,11 @@ pub(crate) fn answered(
         }
         Answer::EndsByItself => Err(Rejected::EndsByItself),
         Answer::CallUnderWay => Err(Rejected::CallUnderWay),
-        Answer::Stuck => Ok(wire::Transaction { stuck: true, ..unknown(gid) }),
+        Answer::Stuck => {
+            let mut view = unknown(gid);
+            view.stuck = true;
+            Ok(view)
+        }
         Answer::TooLate(why) => Err(Rejected::WrongState(format!("too late: {why}"))),
         Answer::UnknownSignal(_) => Err(Rejected::NoSuchBranch),
         Answer::Added
@@ -219,7 +199,7 @@ pub(crate) fn transaction(
     cluster: &Cluster,
     saved: &Saved,
     live: &Live,
-) -> Option<wire::Transaction> {
+) -> Option<wire::TransactionView> {
     let id = |run: RunId, index: usize| {
         let index = Index::try_from(index).unwrap_or(Index::MAX);
         BranchId { cluster: cluster.clone(), run, index }.to_string()
@@ -364,7 +344,7 @@ pub(crate) struct QueuedTransaction {
 }
 
 /// Adds what a transaction waits for in the queue, to the branch that has to wait.
-pub(crate) fn add_turn(view: &mut wire::Transaction, waits_for: Option<(Index, String)>) {
+pub(crate) fn add_turn(view: &mut wire::TransactionView, waits_for: Option<(Index, String)>) {
     if let Some((at, others)) = waits_for
         && let Some(branch) = view.branches.get_mut(usize::from(at))
     {

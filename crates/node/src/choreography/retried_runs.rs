@@ -91,8 +91,8 @@ impl<'a> RetriedRuns<'a> {
         Ok(api.may_have_later_try(self.first_gid).await?)
     }
 
-    pub async fn find(&self) -> Result<Option<wire::Transaction>, Problem> {
-        match self.transactions.show_with_values(&self.gid()).await {
+    pub async fn find(&self) -> Result<Option<wire::TransactionView>, Problem> {
+        match self.transactions.unscoped().show(&self.gid(), true).await {
             Err(problem) if problem.wire().code == codes::NO_SUCH_TRANSACTION.name => Ok(None),
             run => run.map(Some),
         }
@@ -114,7 +114,7 @@ impl<'a> RetriedRuns<'a> {
     /// has begun one.
     pub async fn next<E: From<Problem>>(
         &mut self,
-        check: impl Fn(&wire::Transaction, bool) -> Result<(), E>,
+        check: impl Fn(&wire::TransactionView, bool) -> Result<(), E>,
     ) -> Result<NextStep, E> {
         loop {
             let Some(run) = self.find().await? else {
@@ -142,18 +142,18 @@ impl<'a> RetriedRuns<'a> {
 
 /// Until its point of no return is done, a refusal of that step can still abort a run. If the step
 /// is stuck, it is the operator's matter, and holds up no further messages.
-fn has_passed_no_return(run: &wire::Transaction) -> bool {
+fn has_passed_no_return(run: &wire::TransactionView) -> bool {
     let is_over = |state| matches!(state, BranchState::Done | BranchState::Stuck);
     run.past_no_return && run.branches.iter().any(|it| it.no_return && is_over(it.state))
 }
 
 /// Whether its undos are over. A delayed delivery after them may wait for days.
-fn is_undone(run: &wire::Transaction) -> bool {
+fn is_undone(run: &wire::TransactionView) -> bool {
     let is_delayed = |it: &wire::BranchView| it.when == Some(When::Aborted) && it.waiting.is_some();
     run.state == State::Aborted || run.branches.iter().any(is_delayed)
 }
 
-pub(crate) fn fate(run: &wire::Transaction, starter: TryStarter) -> Fate {
+pub(crate) fn fate(run: &wire::TransactionView, starter: TryStarter) -> Fate {
     match run.outcome {
         Outcome::Committed => return Fate::Kept,
         Outcome::Unknown if next_try::has_waited(run) || has_passed_no_return(run) => {

@@ -308,28 +308,38 @@ impl Node {
     /// # Errors
     /// The text is empty or too long, or the node must not act.
     pub async fn search_within(&self, text: &str, scope: &Scope) -> Result<Searched, Problem> {
-        self.search_of(scope, false).all(text).await
+        self.search_for(text, SearchRights { scope, sees_labels: false }).await
     }
 
-    /// As [`Node::search_within`], and also finds transactions by their labels.
+    /// As [`Node::search`], for a caller with these rights.
     ///
     /// # Errors
     /// The text is empty or too long, or the node must not act.
     #[doc(hidden)]
-    pub async fn search_with_labels(&self, text: &str, scope: &Scope) -> Result<Searched, Problem> {
-        self.search_of(scope, true).all(text).await
-    }
-
-    fn search_of<'a>(&'a self, scope: &'a Scope, finds_labels: bool) -> Search<'a> {
-        Search {
+    pub async fn search_for(
+        &self,
+        text: &str,
+        rights: SearchRights<'_>,
+    ) -> Result<Searched, Problem> {
+        let search = Search {
             transactions: self.transactions(),
             locks: self.locks(),
             keys: self.keys(),
             events: self.events(),
             groups: self.groups(),
             sagas: self.sagas(),
-            scope,
-            finds_labels,
-        }
+            scope: rights.scope,
+            finds_labels: rights.sees_labels,
+        };
+        search.all(text).await
     }
+}
+
+/// What a search may find.
+#[derive(Clone, Copy)]
+pub struct SearchRights<'a> {
+    /// The names that the caller may see.
+    pub scope: &'a Scope,
+    /// Whether the caller may find transactions by their labels, which are often personal data.
+    pub sees_labels: bool,
 }

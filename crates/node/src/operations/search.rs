@@ -91,7 +91,13 @@ impl Search<'_> {
         }
         if let Some((gid, branch)) = text.split_once('/')
             && transactions.unscoped().exists(gid).await?
-            && transactions.show(gid).await?.branches.iter().any(|it| it.name == branch)
+            && transactions
+                .unscoped()
+                .show(gid, false)
+                .await?
+                .branches
+                .iter()
+                .any(|it| it.name == branch)
         {
             part.found.push(found("transaction", gid, "message id"));
         }
@@ -101,7 +107,7 @@ impl Search<'_> {
 
     /// Those of these transactions that are in scope.
     async fn own(&self, found: Vec<Found>) -> Result<Vec<Found>, Problem> {
-        let (transactions, mut own) = (self.transactions.within(self.scope), Vec::new());
+        let (transactions, mut own) = (self.transactions.api_within(self.scope), Vec::new());
         for one in found {
             if transactions.has(&one.name).await? {
                 own.push(one);
@@ -146,7 +152,9 @@ impl Search<'_> {
             return Ok(Searched::default());
         }
         let limit = u32::try_from(FOUND_MAX + 1).ok();
-        let filter = wire::ListFilter { prefix: Some(text.into()), limit, ..Default::default() };
+        let mut filter = wire::TransactionFilter::default();
+        filter.prefix = Some(text.into());
+        filter.limit = limit;
         let page = self.transactions.coordinator().api().list_within(filter, self.scope).await?;
         let gids = page.transactions.into_iter().map(|line| line.gid);
         let mut part = named("transaction", text, gids, page.next.is_some());

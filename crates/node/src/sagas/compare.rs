@@ -8,38 +8,27 @@ use serde_json::Value as Json;
 use super::Definitions;
 
 impl Definitions {
-    /// The stored version of the saga `name`, if it is this definition. Nothing changes.
+    /// The stored version of the saga `name`, if it is this definition. Only the parts that
+    /// `shown` leaves of both definitions count. Nothing changes.
     ///
     /// # Errors
     /// That version is not stored, or has other content.
-    pub async fn compare(
-        &self,
-        name: &str,
-        definition: &wire::SagaDefinition,
-    ) -> Result<wire::Saga, Problem> {
-        self.compare_as_shown(name, definition, std::convert::identity).await
-    }
-
-    /// As [`Self::compare`], but only the parts that `shown` leaves of both definitions count.
-    ///
-    /// # Errors
-    /// As for [`Self::compare`].
     #[doc(hidden)]
     pub async fn compare_as_shown(
         &self,
         name: &str,
-        definition: &wire::SagaDefinition,
-        shown: fn(wire::SagaDefinition) -> wire::SagaDefinition,
-    ) -> Result<wire::Saga, Problem> {
-        let stored = self.show(name, Some(definition.version)).await?;
+        definition: &wire::Definition,
+        shown: fn(wire::Definition) -> wire::Definition,
+    ) -> Result<wire::StoredDefinition, Problem> {
+        let stored = self.stored(name, Some(definition.version)).await?;
         let (sent, kept) = (shown(definition.clone()), shown(stored.definition.clone()));
         if sent == kept { Ok(stored) } else { Err(version_taken(&sent, &kept)) }
     }
 }
 
 /// The refusal of a definition whose version is stored with other content.
-pub(super) fn version_taken(sent: &wire::SagaDefinition, stored: &wire::SagaDefinition) -> Problem {
-    let wire::SagaDefinition { name, version, .. } = stored;
+pub(super) fn version_taken(sent: &wire::Definition, stored: &wire::Definition) -> Problem {
+    let wire::Definition { name, version, .. } = stored;
     let [sent, stored] = [sent, stored].map(|it| serde_json::to_value(it).expect("text keys only"));
     let path = difference(&sent, &stored).join(".");
     let detail =

@@ -85,7 +85,8 @@ impl Definitions {
         let read = self.transactions.tasks().blocking(move || sagas.read_again()).await;
         read.ok_or_else(|| not_read("the node is stopping"))?.map_err(not_read)?;
         self.freshness.lacks.store(version + 1, Ordering::Release);
-        for last in self.sagas.list().iter().filter_map(|saga| self.sagas.get(&saga.name, None)) {
+        for last in self.sagas.list().iter().filter_map(|saga| self.sagas.version(&saga.name, None))
+        {
             messages::name_destinations(self.transactions.coordinator(), &last.saga.definition);
         }
         Ok(())

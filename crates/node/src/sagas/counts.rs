@@ -113,9 +113,9 @@ impl Counts {
         &self,
         coordinator: &Coordinator,
         name: &str,
-        versions: &[&wire::SagaDefinition],
+        versions: &[&wire::Definition],
         scope: &Scope,
-    ) -> Result<wire::SagaRuns, Rejected> {
+    ) -> Result<wire::RunCounts, Rejected> {
         let open = async {
             if scope.prefixes().is_some() {
                 return Open::within(coordinator, name, versions, scope).await.map(Arc::new);
@@ -141,13 +141,13 @@ impl Counts {
                 }
             }
         }
-        Ok(wire::SagaRuns {
-            name: name.into(),
-            counted_at_ms: open.at_ms,
-            window: window.view(),
-            versions: versions.iter().map(|one| version(one, &open, &window)).collect(),
-            unchecked: open.unchecked.clone(),
-        })
+        let mut counts = wire::RunCounts::default();
+        counts.name = name.into();
+        counts.counted_at_ms = open.at_ms;
+        counts.window = window.view();
+        counts.versions = versions.iter().map(|one| version(one, &open, &window)).collect();
+        counts.unchecked.clone_from(&open.unchecked);
+        Ok(counts)
     }
 }
 
@@ -168,12 +168,13 @@ impl Open {
     async fn within(
         coordinator: &Coordinator,
         name: &str,
-        versions: &[&wire::SagaDefinition],
+        versions: &[&wire::Definition],
         scope: &Scope,
     ) -> Result<Self, Rejected> {
         let mut open = Self::count(coordinator, scope.clone()).await?;
-        let (saga, waiting) = (Some(name.into()), Some(true));
-        let filter = wire::ListFilter { saga, waiting, ..wire::ListFilter::default() };
+        let mut filter = wire::TransactionFilter::default();
+        filter.saga = Some(name.into());
+        filter.waiting = Some(true);
         let page = coordinator.api().lines_within(filter, scope).await?;
         open.unchecked.extend(page.unchecked);
         for definition in versions {
@@ -263,8 +264,8 @@ fn add_example(runs: &mut wire::SomeRuns, gid: &str) {
     }
 }
 
-fn version(definition: &wire::SagaDefinition, open: &Open, window: &Window) -> wire::VersionRuns {
-    let wire::SagaDefinition { name, version, branches, .. } = definition;
+fn version(definition: &wire::Definition, open: &Open, window: &Window) -> wire::VersionRuns {
+    let wire::Definition { name, version, branches, .. } = definition;
     let mut runs = open.versions.get(&*format!("{name}@{version}")).cloned().unwrap_or_default();
     runs.version = *version;
     runs.branches.resize_with(branches.len(), Default::default);

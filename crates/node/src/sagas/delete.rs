@@ -58,7 +58,7 @@ impl Definitions {
         let Some(gid) = gid.filter(|_| self.sagas.highest_deleted(name).is_some()) else {
             return missing;
         };
-        match self.transactions.show(gid).await {
+        match self.transactions.unscoped().show(gid, false).await {
             Ok(_) => {
                 let detail = format!("the transaction {gid:?} exists, and its saga may be deleted");
                 let cure = "Read the outcome of this gid. Do not run it again under another one.";

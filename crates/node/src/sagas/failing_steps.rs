@@ -26,27 +26,24 @@ pub(super) struct RunFailures {
 
 impl Definitions {
     /// The failing steps of a saga, the most frequent first.
-    ///
-    /// # Errors
-    /// There is no such saga, or the node cannot look now.
-    #[doc(hidden)]
-    pub async fn failing_steps(&self, name: &str) -> Result<wire::SagaRunsDetails, Problem> {
-        self.find(name, None)?;
+    pub(super) async fn failing_steps(
+        &self,
+        name: &str,
+    ) -> Result<Vec<wire::FailingStep>, Problem> {
         let shared = Arc::clone(self.counts.failures.lock().entry(name.into()).or_default());
         let runs = shared.get(|before| {
             let name = name.to_owned();
             self.transactions.coordinator().read_log(move |log, _| read(log, &name, &before))
         });
-        let mut details = wire::SagaRunsDetails::default();
-        let steps = &mut details.failing_steps;
+        let mut steps = Vec::new();
         for run in runs.await?.iter() {
             if self.scope.has_name(&run.gid) && self.find(name, Some(run.version)).is_ok() {
-                run.failures.iter().for_each(|failure| count(steps, run, failure));
+                run.failures.iter().for_each(|failure| count(&mut steps, run, failure));
             }
         }
         steps.iter_mut().for_each(|step| step.last_failure.message.hide(&self.scope));
         steps.sort_by_key(|step| Reverse((step.runs, step.failed_attempts)));
-        Ok(details)
+        Ok(steps)
     }
 }
 

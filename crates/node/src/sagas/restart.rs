@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::begin_try::BeginTry;
 pub(super) use self::{pending::PendingRestarts, repeated_start::WantedResponse};
-use super::Definitions;
+use super::{Definitions, Start};
 
 /// Restarts one run at its holder.
 #[derive(Clone, Serialize, Deserialize)]
@@ -150,7 +150,7 @@ impl RestartRun {
 
     async fn run_here(&self, definitions: &Definitions) -> Result<RestartResult, Problem> {
         definitions.transactions.check_active().await?;
-        let transactions = definitions.transactions.within(&self.scope);
+        let transactions = definitions.transactions.api_within(&self.scope);
         let mut check = Box::pin(transactions.check_restart(&self.gid)).await?;
         if let Some(next) = check.known.next_try() {
             let saga = saga_of(&check.known)?.0;
@@ -194,12 +194,13 @@ impl RestartRun {
         definitions.refresh().await?;
         let gid_uses =
             handfast_saga::gid_uses(&definitions.find(saga, Some(version))?.saga.definition);
-        let begin = Box::pin(definitions.next_begin(&self.gid, &known, &wanted)).await?;
-        coordinator.api().check_before_begin(begin).await?;
+        let start =
+            Start { scope: self.scope.clone(), ..Start::of_restart(&self.gid, &known, &wanted)? };
+        Box::pin(definitions.check_start(start)).await?;
         let mut restarted = self.response(saga, &wanted);
         if !self.dry_run {
             definitions.mark_restarted(saga, &self.gid).await?;
-            let transactions = definitions.transactions.within(&self.scope);
+            let transactions = definitions.transactions.api_within(&self.scope);
             let reason = (&*self.reason, &*self.by);
             let stored = transactions.record_restart(&self.gid, &wanted, reason).await?;
             stop_point::reach("restart_recorded");
@@ -236,7 +237,7 @@ fn saga_of(known: &Known) -> Result<(&str, u32), Problem> {
 }
 
 /// The input of a run, with its defaults.
-fn input_of(known: &Known) -> Result<serde_json::Value, Rejected> {
+pub(super) fn input_of(known: &Known) -> Result<serde_json::Value, Rejected> {
     let input = known.plan.as_ref().and_then(|plan| serde_json::from_str(&plan.terms.input).ok());
     input.ok_or(Rejected::Damaged)
 }

@@ -27,7 +27,7 @@ use handfast_node_coordinator::{
 use handfast_node_features::events::EVENTS;
 use handfast_participants::Start;
 use handfast_saga::{Schema, messages_of};
-use handfast_wire::{Branch, SagaDefinition, SagaFinding, fence::Dialect};
+use handfast_wire::{Branch, Definition, SagaFinding, fence::Dialect};
 use serde_json::Value;
 
 pub use self::{
@@ -43,7 +43,7 @@ const GID: &str = "test";
 
 /// A definition that is ready to be tested.
 pub struct SagaTest {
-    definition: SagaDefinition,
+    definition: Definition,
     schema: Schema,
     rules: Rules,
     needed: NeededValues,
@@ -66,12 +66,12 @@ impl SagaTest {
     ///
     /// # Errors
     /// Why the definition cannot run.
-    pub fn new(definition: SagaDefinition, start_ms: u64) -> Result<Self, Vec<SagaFinding>> {
-        let errors = handfast_saga::validate(&definition);
+    pub fn new(definition: Definition, start_ms: u64) -> Result<Self, Vec<SagaFinding>> {
+        let errors = handfast_saga::definition::validate(&definition);
         if !errors.is_empty() {
             return Err(errors);
         }
-        let schema = Schema::of_new(&definition).map_err(|error| vec![error])?;
+        let schema = Schema::compile_new(&definition).map_err(|error| vec![error])?;
         let branches = &definition.branches;
         let (rules, needed) = (rules_for(branches), NeededValues::of(branches));
         let services = branches.iter().map(|it| (it.resource.clone(), ServiceSettings::default()));
@@ -119,11 +119,11 @@ impl SagaTest {
     /// The checked request of a run.
     fn begin(&self, input: &Value) -> Result<Begin, String> {
         let (gid, input) = (Some(GID.into()), Some(input.clone()));
-        let request = handfast_saga::begin(&self.definition, &self.schema, gid, input);
+        let request = handfast_saga::definition::begin(&self.definition, &self.schema, gid, input);
         let request = request.map_err(|findings| {
             Vec::from_iter(findings.into_iter().map(|finding| finding.message)).join("; ")
         })?;
-        let begin = self.rules.begin(request, &Trace::default(), self.start_ms);
+        let begin = self.rules.check_request(request, &Trace::default(), self.start_ms);
         let begin = begin.and_then(|begin| check_times(&begin, self.start_ms).map(|()| begin));
         let mut begin = begin.map_err(|problem| problem.line())?;
         check_bodies(&begin, |name| self.content_type_of(name)).map_err(|it| it.line())?;

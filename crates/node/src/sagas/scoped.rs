@@ -31,7 +31,8 @@ impl Definitions {
         let mut seen = BTreeSet::new();
         while let Some((name, version)) = unchecked.pop() {
             scope.check_saga(field, &name)?;
-            let kept = self.sagas.get(&name, version).filter(|it| has(scope, &it.saga.definition));
+            let kept =
+                self.sagas.version(&name, version).filter(|it| has(scope, &it.saga.definition));
             let definition = &kept.ok_or_else(|| no_such_saga(&name, version))?.saga.definition;
             match scope.sagas() {
                 Some(_) => scope.check_chosen(definition, None)?,
@@ -45,8 +46,8 @@ impl Definitions {
     /// Checks the names of a run, with its input filled in.
     pub(super) fn check_names(
         &self,
-        definition: &wire::SagaDefinition,
-        run: &wire::BeginTransaction,
+        definition: &wire::Definition,
+        run: &wire::TransactionRequest,
     ) -> Result<(), Problem> {
         match self.scope.sagas() {
             _ if self.scope.prefixes().is_none() => Ok(()),
@@ -57,7 +58,7 @@ impl Definitions {
 
     /// Checks a new version. Others may run it with wider scopes, so it is the token's own text.
     /// And it replaces the last one, so that must be a text that the token could have sent.
-    pub(super) fn check_store(&self, new: &wire::SagaDefinition) -> Result<(), Problem> {
+    pub(super) fn check_store(&self, new: &wire::Definition) -> Result<(), Problem> {
         let scope = &self.scope;
         if scope.is_all() {
             return Ok(());
@@ -66,11 +67,11 @@ impl Definitions {
         scope.check_text(&new.locks, &new.branches)?;
         for (name, version) in started_sagas(new) {
             // One that is missing may be stored later.
-            if self.sagas.get(&name, version).is_some() {
+            if self.sagas.version(&name, version).is_some() {
                 self.find(&name, version)?;
             }
         }
-        let last = self.sagas.get(&new.name, None);
+        let last = self.sagas.version(&new.name, None);
         let last = last.as_ref().map(|kept| &kept.saga.definition);
         if last.is_some_and(|last| scope.check_text(&last.locks, &last.branches).is_err()) {
             let detail = "`name`: the token may not change the saga of this name";
@@ -89,7 +90,7 @@ impl Definitions {
 }
 
 /// The sagas that a definition starts, each with its version if that is written.
-fn started_sagas(definition: &wire::SagaDefinition) -> impl Iterator<Item = (String, Option<u32>)> {
+fn started_sagas(definition: &wire::Definition) -> impl Iterator<Item = (String, Option<u32>)> {
     definition.branches.iter().filter_map(|branch| {
         let saga = saga_started_by(branch)?;
         let version = branch.act.as_ref()?.body.as_ref()?["version"].as_u64();
@@ -97,6 +98,6 @@ fn started_sagas(definition: &wire::SagaDefinition) -> impl Iterator<Item = (Str
     })
 }
 
-pub(super) fn has(scope: &Scope, definition: &wire::SagaDefinition) -> bool {
+pub(super) fn has(scope: &Scope, definition: &wire::Definition) -> bool {
     scope.has_saga(&definition.name, definition.branches.iter().map(|it| it.resource.as_str()))
 }

@@ -24,7 +24,9 @@ use handfast_core::id::Cluster;
 use handfast_log::{Documents, LogError};
 use handfast_saga::Schema;
 use handfast_storage::{Collection, Directory, Part, Storage as _};
-use handfast_wire::{BeginTransaction, Labels, Saga, SagaDefinition, SagaFinding, SagaLine};
+use handfast_wire::{
+    Definition, Labels, SagaFinding, SagaLine, StoredDefinition, TransactionRequest,
+};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
@@ -48,9 +50,9 @@ const RESTARTED: &str = ".restarted.json";
 const TURN: Duration = Duration::from_secs(5);
 
 /// A stored version.
-pub struct StoredSaga {
+pub(super) struct StoredVersion {
     /// The saga, as it was applied.
-    pub saga: Saga,
+    pub(super) saga: StoredDefinition,
     /// The prefix of the route whose responses are marked, if an SDK has stored this version.
     pub(super) marked_route: Option<String>,
     /// The length of its document.
@@ -63,15 +65,15 @@ pub struct StoredSaga {
     is_withdrawn: AtomicBool,
 }
 
-impl StoredSaga {
-    fn new(saga: Saga, marked_route: Option<String>, bytes: usize) -> Arc<Self> {
-        let parts = handfast_saga::parts(&saga.definition);
+impl StoredVersion {
+    fn new(saga: StoredDefinition, marked_route: Option<String>, bytes: usize) -> Arc<Self> {
+        let parts = handfast_saga::definition::parts(&saga.definition);
         let is_withdrawn = AtomicBool::new(false);
         Arc::new(Self { saga, marked_route, bytes, parts, schema: OnceLock::new(), is_withdrawn })
     }
 
-    /// Whether [`StoredSaga::begin`] takes no longer than reading the input.
-    pub fn begins_quickly(&self, input: Option<&Json>) -> bool {
+    /// Whether [`StoredVersion::begin`] takes no longer than reading the input.
+    pub(super) fn begins_quickly(&self, input: Option<&Json>) -> bool {
         let Some(Ok(schema)) = self.schema.get() else { return false };
         input.is_none_or(|input| schema.is_quick(input))
     }
@@ -80,42 +82,42 @@ impl StoredSaga {
     ///
     /// # Errors
     /// Why the input does not fit.
-    pub fn begin(
+    pub(super) fn begin(
         &self,
         gid: Option<String>,
         input: Option<Json>,
-    ) -> Result<BeginTransaction, Vec<SagaFinding>> {
+    ) -> Result<TransactionRequest, Vec<SagaFinding>> {
         let definition = &self.saga.definition;
-        match self.schema.get_or_init(|| Schema::of(definition)) {
-            Ok(schema) => handfast_saga::begin(definition, schema, gid, input),
+        match self.schema.get_or_init(|| Schema::compile_stored(definition)) {
+            Ok(schema) => handfast_saga::definition::begin(definition, schema, gid, input),
             Err(bad) => Err(vec![bad.clone()]),
         }
     }
 
-    /// After [`StoredSaga::begin`] has failed: the parts of the input that do not fit.
+    /// After [`StoredVersion::begin`] has failed: the parts of the input that do not fit.
     pub(super) fn field_errors(&self, input: Json) -> Option<Vec<handfast_wire::FieldError>> {
         Some(self.schema.get()?.as_ref().ok()?.field_errors(input))
     }
 
-    /// After [`StoredSaga::begin`]: the transaction for an input that does not get its defaults;
+    /// After [`StoredVersion::begin`]: the transaction for an input that does not get its defaults;
     /// `None` if there are none, or if it needs them.
     pub(super) fn begin_as_sent(
         &self,
         gid: Option<String>,
         input: Json,
-    ) -> Option<BeginTransaction> {
+    ) -> Option<TransactionRequest> {
         let schema = self.schema.get()?.as_ref().ok().filter(|schema| schema.has_defaults())?;
-        handfast_saga::begin_as_sent(&self.saga.definition, schema, gid, input).ok()
+        handfast_saga::definition::begin_as_sent(&self.saga.definition, schema, gid, input).ok()
     }
 }
 
 /// The versions of a saga.
-type Versions = BTreeMap<u32, Arc<StoredSaga>>;
+type Versions = BTreeMap<u32, Arc<StoredVersion>>;
 
-/// The document of a version. Earlier releases read it as a [`Saga`].
+/// The document of a version. Earlier releases read it as a [`StoredDefinition`].
 #[derive(Serialize, Deserialize)]
 struct VersionDocument {
-    definition: SagaDefinition,
+    definition: Definition,
     #[serde(default)]
     findings: Vec<SagaFinding>,
     applied_at_ms: u64,
@@ -127,10 +129,14 @@ struct VersionDocument {
 }
 
 impl VersionDocument {
-    fn into_kept(self, bytes: usize) -> Arc<StoredSaga> {
+    fn into_kept(self, bytes: usize) -> Arc<StoredVersion> {
         let Self { mut definition, findings, applied_at_ms, marked_route, labels } = self;
-        definition.set_labels(labels);
-        StoredSaga::new(Saga { definition, findings, applied_at_ms }, marked_route, bytes)
+        definition.labels = labels;
+        StoredVersion::new(
+            StoredDefinition::new(definition, findings, applied_at_ms),
+            marked_route,
+            bytes,
+        )
     }
 }
 
@@ -218,7 +224,7 @@ impl Sagas {
     /// Reads only the versions that it lacks, because none ever changes in a cluster.
     fn read_all(&self) -> io::Result<()> {
         let documents = &*self.documents;
-        let named = |kept: &Arc<StoredSaga>| (document_name(&kept.saga), Arc::clone(kept));
+        let named = |kept: &Arc<StoredVersion>| (document_name(&kept.saga), Arc::clone(kept));
         let before: BTreeMap<_, _> =
             self.lock().values().flat_map(Versions::values).map(named).collect();
         let (mut kept, mut after) = (BTreeMap::<String, Versions>::new(), String::new());
@@ -294,23 +300,19 @@ impl Sagas {
     }
 
     /// Stores a version durably, and returns the stored one. Blocks. If the same content is already
-    /// stored, that only ends a withdrawal.
+    /// stored, that only ends a withdrawal. `marked_route` is the prefix of the route whose
+    /// responses are marked.
     ///
     /// # Errors
     /// The version is not stored. After [`NotKept::Io`], it may be.
-    pub fn keep(&self, saga: Saga) -> Result<Arc<StoredSaga>, NotKept> {
-        self.keep_marked(saga, None)
-    }
-
-    /// As [`Sagas::keep`], with the prefix of the route whose responses are marked.
-    pub(super) fn keep_marked(
+    pub(super) fn store(
         &self,
-        saga: Saga,
+        saga: StoredDefinition,
         marked_route: Option<String>,
-    ) -> Result<Arc<StoredSaga>, NotKept> {
+    ) -> Result<Arc<StoredVersion>, NotKept> {
         let _adding = self.adding.lock();
         let (name, version) = (saga.definition.name.clone(), saga.definition.version);
-        let there = self.get(&name, Some(version));
+        let there = self.version(&name, Some(version));
         if let Some(same) = there.as_ref().filter(|it| it.saga.definition == saga.definition) {
             self.end_withdrawal(same)?;
             return Ok(Arc::clone(same));
@@ -320,9 +322,8 @@ impl Sagas {
             return Err(NotKept::VersionTaken);
         }
         let document = document_name(&saga);
-        let Saga { mut definition, findings, applied_at_ms } = saga;
-        let labels = definition.labels().clone();
-        definition.set_labels(Labels::new());
+        let StoredDefinition { mut definition, findings, applied_at_ms, .. } = saga;
+        let labels = std::mem::take(&mut definition.labels);
         let content = VersionDocument { definition, findings, applied_at_ms, marked_route, labels };
         let text = serde_json::to_string_pretty(&content).expect("text keys only");
         let saga = content.into_kept(text.len());
@@ -382,13 +383,13 @@ impl Sagas {
     }
 
     /// Checks whether a definition can be stored in addition to the others.
-    fn check_room(&self, saga: &StoredSaga) -> Result<(), String> {
+    fn check_room(&self, saga: &StoredVersion) -> Result<(), String> {
         if saga.bytes > BYTES_MAX {
             return Err(format!("it has {} bytes; the limit is {BYTES_MAX}", saga.bytes));
         }
         let (mut versions, mut bytes, mut parts) = (1, saga.bytes, saga.parts);
         let document = document_name(&saga.saga);
-        let stays = |kept: &&Arc<StoredSaga>| document_name(&kept.saga) != document;
+        let stays = |kept: &&Arc<StoredVersion>| document_name(&kept.saga) != document;
         for kept in self.lock().values().flat_map(BTreeMap::values).filter(stays) {
             versions += 1;
             bytes += kept.bytes;
@@ -407,7 +408,7 @@ impl Sagas {
     }
 
     /// A version of a saga; the last one that is not withdrawn if `version` is `None`.
-    pub fn get(&self, name: &str, version: Option<u32>) -> Option<Arc<StoredSaga>> {
+    pub(super) fn version(&self, name: &str, version: Option<u32>) -> Option<Arc<StoredVersion>> {
         let kept = self.lock();
         let versions = kept.get(name)?;
         match version {
@@ -417,7 +418,7 @@ impl Sagas {
     }
 
     /// All versions of a saga, ascending, also those that are withdrawn.
-    pub(super) fn versions(&self, name: &str) -> Vec<Arc<StoredSaga>> {
+    pub(super) fn versions(&self, name: &str) -> Vec<Arc<StoredVersion>> {
         self.lock().get(name).into_iter().flat_map(Versions::values).cloned().collect()
     }
 
@@ -440,7 +441,7 @@ fn line(versions: &Versions) -> Option<SagaLine> {
 }
 
 /// The line that lists these ascending versions of one saga.
-pub(super) fn line_of(versions: &[Arc<StoredSaga>]) -> Option<SagaLine> {
+pub(super) fn line_of(versions: &[Arc<StoredVersion>]) -> Option<SagaLine> {
     let last = versions.last()?;
     Some(SagaLine {
         name: last.saga.definition.name.clone(),
@@ -450,7 +451,7 @@ pub(super) fn line_of(versions: &[Arc<StoredSaga>]) -> Option<SagaLine> {
     })
 }
 
-fn read(documents: &dyn Documents, name: &str) -> io::Result<Arc<StoredSaga>> {
+fn read(documents: &dyn Documents, name: &str) -> io::Result<Arc<StoredVersion>> {
     let (content, bytes): (VersionDocument, _) = parse(documents, name)?;
     let kept = content.into_kept(bytes);
     if name != document_name(&kept.saga) {
@@ -482,6 +483,6 @@ fn io_error(error: LogError) -> io::Error {
 }
 
 /// No two versions have the same name, because versions contain no dot.
-fn document_name(saga: &Saga) -> String {
+fn document_name(saga: &StoredDefinition) -> String {
     format!("{}.{}.json", saga.definition.name, saga.definition.version)
 }

@@ -8,7 +8,7 @@ use handfast_node_base::{
 };
 use handfast_wire as wire;
 
-use super::{Definitions, StoredSaga, messages, store::line_of};
+use super::{Definitions, StoredVersion, messages, store::line_of};
 
 impl Definitions {
     /// Withdraws a version, and returns it. `by` is the operator.
@@ -34,7 +34,7 @@ impl Definitions {
         let done = self.ownership().unless_down(done).await.ok_or(NotAsked::Unknown)?;
         done??;
         tracing::warn!(saga = name, version, by, "an operator withdrew a version of a saga");
-        if let Some(last) = self.sagas.get(name, None) {
+        if let Some(last) = self.sagas.version(name, None) {
             messages::name_destinations(self.transactions.coordinator(), &last.saga.definition);
         }
         self.until_seen().await;
@@ -58,7 +58,7 @@ impl Definitions {
         all.filter(|version| self.find(name, Some(*version)).is_ok()).collect()
     }
 
-    fn withdrawable(&self, name: &str, version: u32) -> Result<Arc<StoredSaga>, Problem> {
+    fn withdrawable(&self, name: &str, version: u32) -> Result<Arc<StoredVersion>, Problem> {
         let stored = self.find(name, Some(version))?;
         // A node of an earlier release would take the withdrawal's document for damage.
         if !self.transactions.coordinator().api().is_migrated() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use handfast_schema::Types;
-use handfast_wire::{Branch, BranchKind, SagaDefinition, SagaFinding, template::Name};
+use handfast_wire::{Branch, BranchKind, Definition, SagaFinding, template::Name};
 use serde_json::Value;
 
 use super::warning;
@@ -22,7 +22,7 @@ const UNASSIGNED_STATUSES: [u16; 3] = [398, 478, 578];
 /// A string in one of these formats is never an amount.
 const TEXT_FORMATS: [&str; 6] = ["date", "date-time", "email", "time", "uri", "uuid"];
 
-pub(super) fn warnings(definition: &SagaDefinition) -> Vec<SagaFinding> {
+pub(super) fn warnings(definition: &Definition) -> Vec<SagaFinding> {
     let schema = definition.input.as_ref().unwrap_or(&Value::Bool(true));
     let types = Types::of(schema);
     let optional_steps = optional_steps_without_fields(definition);
@@ -160,8 +160,8 @@ fn rule_without_status(branch: &Branch) -> Option<SagaFinding> {
 
 /// The steps that may be skipped or refused, and of which nothing shows that they have an output.
 /// The functions of a saga in code are left to their SDK, which knows what they return.
-fn optional_steps_without_fields(definition: &SagaDefinition) -> Vec<&Branch> {
-    let SagaDefinition { name, version, branches, .. } = definition;
+fn optional_steps_without_fields(definition: &Definition) -> Vec<&Branch> {
+    let Definition { name, version, branches, .. } = definition;
     let uses = branches.iter().flat_map(|it| template::uses_in_definition(it).unwrap_or_default());
     let with_fields =
         Vec::from_iter(uses.filter(|it| !it.name.path.is_empty()).map(|it| it.name.root));

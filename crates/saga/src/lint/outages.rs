@@ -1,6 +1,6 @@
 //! Warnings about what a run holds or loses while a step or a delivery keeps failing.
 
-use handfast_wire::{Branch, BranchKind, Defaults, SagaDefinition, SagaFinding};
+use handfast_wire::{Branch, BranchKind, Defaults, Definition, SagaFinding};
 
 use super::warning;
 use crate::{
@@ -14,7 +14,7 @@ const PAUSE_DEADLINE_MS_MIN: u64 = 24 * 3_600_000;
 
 /// The warnings for a definition of which a step pauses. `deadline_ms` is its deadline, if that is
 /// the same in all runs.
-pub(super) fn of_pauses(definition: &SagaDefinition, deadline_ms: Option<u64>) -> Vec<SagaFinding> {
+pub(super) fn of_pauses(definition: &Definition, deadline_ms: Option<u64>) -> Vec<SagaFinding> {
     let mut warnings = Vec::new();
     if !definition.locks.is_empty() {
         let message = "a paused run holds its `locks` until an operator acts";
@@ -49,7 +49,7 @@ pub(super) fn unapplied_pauses(
 
 /// Warns of locks that a failing delivery keeps, unless the definition has chosen that.
 pub(super) fn locks_held_for_deliveries(
-    definition: &SagaDefinition,
+    definition: &Definition,
     defaults: Option<&Defaults>,
 ) -> Option<SagaFinding> {
     if definition.locks.is_empty() || defaults.is_some_and(|it| it.release_locks.is_some()) {

@@ -68,16 +68,14 @@ type HeadersByDestination<'a> = Vec<(Destination, &'a mut Headers)>;
 /// Gives a definition that was read from a node its hidden values back. `stored` is the definition
 /// that the caller may read.
 pub(super) fn restore_in_saga(
-    sent: &mut wire::SagaDefinition,
-    stored: Result<wire::Saga, Problem>,
+    sent: &mut wire::Definition,
+    stored: Result<wire::StoredDefinition, Problem>,
 ) -> Result<(), Problem> {
     let mut stored = if_found(stored)?.map(|saga| saga.definition).unwrap_or_default();
-    let mut shown = stored.clone().without_credentials();
-    // Labels are kept inside `defaults`, but cannot change where a header is sent.
-    shown.set_labels(sent.labels().clone());
+    let shown = stored.clone().without_credentials();
     let is_unchanged = sent.branches == shown.branches
         && sent.input == shown.input
-        && sent.defaults == shown.defaults;
+        && sent.defaults.clone().unwrap_or_default() == shown.defaults.unwrap_or_default();
     restore(headers_of_saga(sent), &headers_of_saga(&mut stored), is_unchanged, &codes::BAD_SAGA)
 }
 
@@ -95,11 +93,13 @@ pub(super) fn restore_in_flow(
 /// nothing tells from which version the definition was read. Its call may have been edited since,
 /// or its branch renamed.
 pub(super) fn refuse_ambiguous_values(
-    sent: &mut wire::SagaDefinition,
-    restored: &mut wire::SagaDefinition,
-    other: Result<wire::Saga, Problem>,
+    sent: &mut wire::Definition,
+    restored: &mut wire::Definition,
+    other: Result<wire::StoredDefinition, Problem>,
 ) -> Result<(), Problem> {
-    let Some(wire::Saga { mut definition, .. }) = if_found(other)? else { return Ok(()) };
+    let Some(wire::StoredDefinition { mut definition, .. }) = if_found(other)? else {
+        return Ok(());
+    };
     let (version, others) = (definition.version, headers_of_saga(&mut definition));
     let branches = Vec::from_iter(sent.branches.iter().map(|branch| branch.name.clone()));
     for (sent, (place, restored)) in sent.headers().into_iter().zip(headers_of_saga(restored)) {
@@ -185,7 +185,7 @@ fn not_restored(
     Problem::new(code, detail).cure(SEND_THE_VALUE)
 }
 
-fn headers_of_saga(definition: &mut wire::SagaDefinition) -> HeadersByDestination<'_> {
+fn headers_of_saga(definition: &mut wire::Definition) -> HeadersByDestination<'_> {
     let mut all = Vec::new();
     for branch in &mut definition.branches {
         let wire::Branch { name, resource, poll, message, .. } = branch;
@@ -230,13 +230,13 @@ fn headers_of_message(
     (Destination { call, to, ..place }, &mut message.headers)
 }
 
-impl HasHeaders for wire::SagaDefinition {
+impl HasHeaders for wire::Definition {
     fn headers(&mut self) -> Vec<&mut Headers> {
         headers_of_saga(self).into_iter().map(|(_, headers)| headers).collect()
     }
 }
 
-impl HasHeaders for wire::Saga {
+impl HasHeaders for wire::StoredDefinition {
     fn headers(&mut self) -> Vec<&mut Headers> {
         self.definition.headers()
     }
@@ -322,11 +322,11 @@ fn a_hidden_value_is_restored_only_for_its_destination() {
     let restores = |branch: &Json, pointer: &str, value: Json| {
         let saga = |branch: &Json| {
             let saga = json!({ "name": "s", "version": 1, "branches": [branch] });
-            serde_json::from_value::<wire::SagaDefinition>(saga).unwrap()
+            serde_json::from_value::<wire::Definition>(saga).unwrap()
         };
         let mut changed = branch.clone();
         *changed.pointer_mut(pointer).unwrap() = value;
-        let stored = wire::Saga { definition: saga(branch), findings: vec![], applied_at_ms: 0 };
+        let stored = wire::StoredDefinition::new(saga(branch), vec![], 0);
         let mut sent = saga(&changed).without_credentials();
         restore_in_saga(&mut sent, Ok(stored)).map(|()| assert_eq!(sent, saga(&changed))).is_ok()
     };

@@ -58,8 +58,9 @@ async fn identity_in_development(
     Extension(auth): Extension<Arc<Auth>>,
     Extension(rights): Extension<Rights>,
 ) -> Response {
-    let extra = serde_json::json!({ "dev": true });
-    uncached(wire::Extended { base: identity_of(&auth, rights), extra })
+    let mut identity = identity_of(&auth, rights);
+    identity.dev = true;
+    uncached(identity)
 }
 
 /// Logs a browser in for 12 hours, or until its JWT expires.

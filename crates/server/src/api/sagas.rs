@@ -9,7 +9,10 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use handfast_client::wire;
-use handfast_node::{coordinator::checks::Trace, sagas::Definitions};
+use handfast_node::{
+    coordinator::checks::Trace,
+    sagas::{Definitions, Start},
+};
 use serde::Deserialize;
 
 use crate::{
@@ -52,7 +55,7 @@ where
     Part: FromRef<S>,
 {
     let run = Access::Verb(&[("run", Write), ("compare", Read)]);
-    Routes::default().scoped(Method::POST, "/v1/sagas/{name}", run, tell)
+    Routes::default().scoped(Method::POST, "/v1/sagas/{name}", run, route_by_verb)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -81,9 +84,9 @@ struct Which {
         ("Handfast-Marked-Route" = Option<String>, Header, description = "The prefix of a saga in \
             code. In all runs of a new version, only marked responses are results there."),
     ),
-    request_body = wire::SagaDefinition,
+    request_body = wire::Definition,
     responses(
-        (status = 200, description = "The saga is stored.", body = wire::Saga),
+        (status = 200, description = "The saga is stored.", body = wire::StoredDefinition),
         (status = 409, description = "This version exists with different content.",
             body = wire::Problem, content_type = "application/problem+json"),
         (status = 422, description = "The saga has errors, and is not stored.",
@@ -96,28 +99,28 @@ async fn apply(
     PathParam(name): PathParam,
     _: NoQuery,
     request: Request,
-) -> Result<Json<wire::Saga>, Problem> {
+) -> Result<Json<wire::StoredDefinition>, Problem> {
     let sagas = api.sagas().within(&scope).with_marked_route(marked_route(request.headers()));
-    let mut definition: wire::SagaDefinition = body::json(request).await?;
+    let mut definition: wire::Definition = body::json(request).await?;
     if definition.has_hidden_values() {
         restore_hidden_values(&sagas, &name, &mut definition).await?;
     }
-    Ok(Json(sagas.apply(&name, definition).await?.without_credentials()))
+    Ok(Json(sagas.store(&name, definition).await?.without_credentials()))
 }
 
 /// A stored version keeps its own values, and a new one gets those on which all versions agree.
 async fn restore_hidden_values(
     sagas: &Definitions,
     name: &str,
-    definition: &mut wire::SagaDefinition,
+    definition: &mut wire::Definition,
 ) -> Result<(), Problem> {
-    if let Ok(same_version) = sagas.show(name, Some(definition.version)).await {
+    if let Ok(same_version) = sagas.stored(name, Some(definition.version)).await {
         return restore_in_saga(definition, Ok(same_version));
     }
     let mut sent = definition.clone();
-    restore_in_saga(definition, sagas.show(name, None).await)?;
+    restore_in_saga(definition, sagas.stored(name, None).await)?;
     for version in sagas.stored_versions(name) {
-        refuse_ambiguous_values(&mut sent, definition, sagas.show(name, Some(version)).await)?;
+        refuse_ambiguous_values(&mut sent, definition, sagas.stored(name, Some(version)).await)?;
     }
     Ok(())
 }
@@ -184,15 +187,15 @@ async fn list(
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/sagas/{name}", operation_id = "show_saga", tag = "sagas",
     params(("name" = String, Path, description = "The saga's name."), Which),
-    responses((status = 200, description = "The stored saga.", body = wire::Saga))
+    responses((status = 200, description = "The stored saga.", body = wire::StoredDefinition))
 ))]
 async fn show(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     QueryParams(Which { version }): QueryParams<Which>,
-) -> Result<Json<wire::Saga>, Problem> {
-    Ok(Json(api.sagas().within(&scope).show(&name, version).await?.without_credentials()))
+) -> Result<Json<wire::StoredDefinition>, Problem> {
+    Ok(Json(api.sagas().within(&scope).stored(&name, version).await?.without_credentials()))
 }
 
 /// Counts the runs of a saga: the open ones at each branch, and where the last ones failed.
@@ -201,7 +204,7 @@ async fn show(
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/sagas/{name}/runs", operation_id = "count_saga_runs", tag = "sagas",
     params(("name" = String, Path, description = "The saga's name.")),
-    responses((status = 200, description = "The counts of each version.", body = wire::SagaRuns))
+    responses((status = 200, description = "The counts of each version.", body = wire::RunCounts))
 ))]
 async fn runs(
     State(api): State<Api>,
@@ -210,12 +213,12 @@ async fn runs(
     Extension(auth): Extension<Arc<Auth>>,
     PathParam(name): PathParam,
     _: NoQuery,
-) -> Result<Json<wire::Extended<wire::SagaRuns, wire::SagaRunsDetails>>, Problem> {
+) -> Result<Json<wire::RunCounts>, Problem> {
     let sagas = api.sagas().within(&scope);
-    let mut runs = sagas.runs(&name).await?;
+    let mut runs = sagas.count_runs(&name).await?;
     // The door cannot hide these, because only the definition has the resources of the branches.
     for counted in runs.versions.iter_mut().filter(|it| role == Read && !it.failures.is_empty()) {
-        let saga = sagas.show(&name, Some(counted.version)).await?;
+        let saga = sagas.stored(&name, Some(counted.version)).await?;
         let branches = saga.definition.branches.iter().filter(|it| auth.is_database(&it.resource));
         let at_databases = Vec::from_iter(branches.map(|it| &*it.name));
         for failure in &mut counted.failures {
@@ -224,11 +227,11 @@ async fn runs(
             }
         }
     }
-    Ok(Json(wire::Extended { base: runs, extra: sagas.failing_steps(&name).await? }))
+    Ok(Json(runs))
 }
 
 /// Passes `POST /v1/sagas/{name}:verb` to the handler of the verb.
-async fn tell(
+async fn route_by_verb(
     State(api): State<Part>,
     Extension(scope): Extension<Scope>,
     Extension(role): Extension<Role>,
@@ -238,7 +241,7 @@ async fn tell(
     request: Request,
 ) -> Result<Response, Problem> {
     match name_and_verb.rsplit_once(':') {
-        Some((name, "run")) => run(api.sagas().within(&scope), &place, name, request).await,
+        Some((name, "run")) => run(api.sagas(), scope, &place, name, request).await,
         Some((name, "compare")) => compare(&api.sagas().within(&scope), role, name, request).await,
         _ => Err(Problem::new(&codes::NO_SUCH_ROUTE, "a saga accepts `:run` or `:compare`")),
     }
@@ -248,9 +251,9 @@ async fn tell(
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/sagas/{name}:compare", operation_id = "compare_saga", tag = "sagas",
     params(("name" = String, Path, description = "The saga's name.")),
-    request_body = wire::SagaDefinition,
+    request_body = wire::Definition,
     responses(
-        (status = 200, description = "It is the same.", body = wire::Saga),
+        (status = 200, description = "It is the same.", body = wire::StoredDefinition),
         (status = 409, description = "It differs; `detail` says where.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -261,16 +264,16 @@ async fn compare(
     name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
-    let mut definition: wire::SagaDefinition = body::json(request).await?;
+    let mut definition: wire::Definition = body::json(request).await?;
     if role >= Role::Operate && definition.has_hidden_values() {
         // A value that stays hidden is a difference, which the comparison reports.
-        let stored = sagas.show(name, Some(definition.version)).await?;
+        let stored = sagas.stored(name, Some(definition.version)).await?;
         let _ = restore_in_saga(&mut definition, Ok(stored));
     }
     let stored = match role < Role::Operate {
         // Neither the status nor the place of a difference may confirm a guess of a credential.
         true => sagas.compare_as_shown(name, &definition, |it| it.without_credentials()).await?,
-        false => sagas.compare(name, &definition).await?,
+        false => sagas.compare_as_shown(name, &definition, std::convert::identity).await?,
     };
     Ok(Json(stored.without_credentials()).into_response())
 }
@@ -283,10 +286,10 @@ async fn compare(
         ("Handfast-Marked-Route" = Option<String>, Header, description = "The prefix of a saga in \
             code. In this run, only marked responses are results there."),
     ),
-    request_body = Option<wire::RunSaga>,
+    request_body = Option<wire::RunRequest>,
     responses(
-        (status = 200, description = "Committed.", body = wire::Transaction),
-        (status = 202, description = "Not known yet: ask at `Location`.", body = wire::Transaction),
+        (status = 200, description = "Committed.", body = wire::TransactionView),
+        (status = 202, description = "Not known yet: ask at `Location`.", body = wire::TransactionView),
         (status = 409, description = "Aborted: finished steps are compensated.",
             body = wire::Problem, content_type = "application/problem+json"),
         (status = 422, description = "The input is invalid. Nothing was run.",
@@ -294,17 +297,19 @@ async fn compare(
     )
 ))]
 async fn run(
-    sagas: Definitions,
-    place: &RequestPermit,
+    sagas: &Definitions,
+    scope: Scope,
+    permit: &RequestPermit,
     name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
     let trace = Trace::of(request.headers());
-    let sagas = sagas.with_marked_route(marked_route(request.headers()));
-    let (wanted, labels) = match body::declared_json_or_empty(request).await? {
-        bytes if bytes.is_empty() => (wire::RunSaga::default(), wire::Labels::new()),
-        bytes => body::parse_with_labels(&bytes)?,
-    };
+    let marked_route = marked_route(request.headers());
+    let wanted: wire::RunRequest = body::json_or_empty(request).await?;
     let gid = wanted.gid.clone();
-    Ok(begun(sagas.run_labelled(name, wanted, labels, &trace, place).await, gid))
+    let mut start = Start::new(name, wanted);
+    start.trace = trace;
+    start.scope = scope;
+    start.marked_route = marked_route;
+    Ok(begun(sagas.start(start, permit).await, gid))
 }

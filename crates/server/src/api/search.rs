@@ -2,6 +2,7 @@
 
 use axum::{Extension, extract::State, http::Method};
 use handfast_client::wire;
+use handfast_node::SearchRights;
 
 use crate::{
     api::Api,
@@ -40,8 +41,6 @@ async fn search(
     Extension(rights): Extension<Rights>,
     QueryParams(wire::Search { q }): QueryParams<wire::Search>,
 ) -> Result<Json<wire::Searched>, Problem> {
-    Ok(Json(match rights.sees_payloads {
-        true => api.search_with_labels(&q, &rights.scope).await?,
-        false => api.search_within(&q, &rights.scope).await?,
-    }))
+    let rights = SearchRights { scope: &rights.scope, sees_labels: rights.sees_payloads };
+    Ok(Json(api.search_for(&q, rights).await?))
 }

@@ -14,7 +14,7 @@ use axum::{
 };
 use handfast_client::wire::{self, Outcome};
 use handfast_core::id::check_name;
-use handfast_node::coordinator::{AddedSession, OperatorCommand, Scoped, checks::Trace};
+use handfast_node::coordinator::{AddedSession, OperatorCommand, ScopedApi, checks::Trace};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -35,7 +35,7 @@ use crate::{
         path_param::PathParam,
         query_params::{How, NoQuery, QueryParams},
     },
-    transactions::{confirmed, outcome},
+    transactions::{confirmed, outcome_response},
 };
 
 /// What one transaction can be told, and the roles that this needs.
@@ -123,11 +123,11 @@ pub(crate) struct Document;
     post, path = "/v1/transactions", tag = "transactions",
     params(("Handfast-Lease" = Option<String>, Header, nullable = false, description = "`accept`: \
         if session leases are on for the token, refuse an `open` transaction with `take_lease`.")),
-    request_body = wire::BeginTransaction,
+    request_body = wire::TransactionRequest,
     responses(
-        (status = 200, description = "Committed.", body = wire::Transaction),
+        (status = 200, description = "Committed.", body = wire::TransactionView),
         (status = 202, description = "Not known yet, or held: ask at `Location`.",
-            body = wire::Transaction,
+            body = wire::TransactionView,
             headers(("Location" = String, description = "Where to ask."))),
         (status = 409, description = "Aborted: its work is rolled back or compensated.",
             body = wire::Problem, content_type = "application/problem+json"),
@@ -144,26 +144,28 @@ async fn begin(
 ) -> Result<Response, Problem> {
     let trace = Trace::of(request.headers());
     let accepts_lease = request.headers().get("handfast-lease").is_some_and(|it| it == "accept");
-    let (wanted, labels) =
-        body::parse_with_labels::<wire::BeginTransaction>(&body::declared_json(request).await?)?;
+    let wanted: wire::TransactionRequest = body::json(request).await?;
     if accepts_lease && wanted.open {
-        api.transactions().within(&scope).check_leases_off()?;
+        api.transactions().api_within(&scope).check_leases_off()?;
     }
     wanted.branches.iter().try_for_each(refuse_hidden_values)?;
     refuse_hidden_in(&[wanted.ask.as_ref().map(|ask| &ask.call)], None)?;
     let gid = wanted.gid.clone();
-    let transactions = api.transactions().within(&scope);
-    Ok(begun(transactions.begin_labelled(wanted, labels, &trace, &place).await, gid))
+    let transactions = api.transactions().api_within(&scope);
+    Ok(begun(transactions.begin(wanted, &trace, &place).await, gid))
 }
 
 /// The response to a request that begins a transaction, and gave it the name `gid`. If it is no
 /// success, it names the transaction for the log.
-pub(super) fn begun(began: Result<wire::Transaction, Problem>, gid: Option<String>) -> Response {
+pub(super) fn begun(
+    began: Result<wire::TransactionView, Problem>,
+    gid: Option<String>,
+) -> Response {
     let (mut response, gid) = match began.and_then(confirmed) {
-        Ok(known) if known.outcome != Outcome::Aborted => return outcome(known),
+        Ok(known) if known.outcome != Outcome::Aborted => return outcome_response(known),
         Ok(aborted) => {
             let gid = aborted.gid.clone();
-            (outcome(aborted), Some(gid))
+            (outcome_response(aborted), Some(gid))
         }
         Err(problem) => (problem.into_response(), gid.filter(|gid| check_name(gid).is_ok())),
     };
@@ -179,17 +181,18 @@ pub(super) fn begun(began: Result<wire::Transaction, Problem>, gid: Option<Strin
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/transactions/{gid}", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid.")),
-    responses((status = 200, description = "The transaction.", body = wire::Transaction))
+    responses((status = 200, description = "The transaction.", body = wire::TransactionView))
 ))]
 async fn show(
     State(api): State<Part>,
     Extension(scope): Extension<Scope>,
     Extension(role): Extension<Role>,
     PathParam(gid): PathParam,
-) -> Result<Json<wire::Extended<wire::Transaction, wire::TransactionDetails>>, Problem> {
-    let transactions = api.transactions().within(&scope);
-    let base = transactions.show(&gid, role >= Operate).await?;
-    Ok(Json(wire::Extended { base, extra: transactions.details(&gid).await? }))
+) -> Result<Json<wire::TransactionView>, Problem> {
+    let transactions = api.transactions().api_within(&scope);
+    let mut view = transactions.show(&gid, role >= Operate).await?;
+    transactions.add_details(&mut view).await?;
+    Ok(Json(view))
 }
 
 /// Adds a branch to an open transaction.
@@ -208,7 +211,7 @@ async fn show(
     request_body = NewBranch,
     responses(
         (status = 200, description = "Done or accepted.", body = AddedBranch),
-        (status = 202, description = "Not known yet: ask again.", body = wire::Transaction),
+        (status = 202, description = "Not known yet: ask again.", body = wire::TransactionView),
         (status = 409, description = "The transaction is aborted, or not open.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -221,14 +224,17 @@ async fn add(
     _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
-    let own = api.transactions().within(&scope);
+    let own = api.transactions().api_within(&scope);
     let joined = joins::joined(own, &gid, request.headers()).await?;
     if joined.is_none() {
         scope.check_name("gid", &gid)?;
     }
     let added = match (NewBranch::read(request).await?, &joined) {
         (NewBranch::Branch(branch), None) => branch_added(own.add(&gid, *branch).await?),
-        (NewBranch::Branch(branch), Some(joined)) => branch_added(joined.add(*branch).await?),
+        (NewBranch::Branch(branch), Some(joined)) => {
+            let (is_added, own_part) = joined.add(*branch).await?;
+            branch_added((is_added, own_part.into()))
+        }
         (NewBranch::Session(branch), None) => {
             session_added(own.add_session(&gid, branch, &place).await?)
         }
@@ -239,17 +245,17 @@ async fn add(
     Ok(added)
 }
 
-fn branch_added((is_added, known): (bool, wire::Transaction)) -> Response {
+fn branch_added((is_added, known): (bool, wire::TransactionView)) -> Response {
     match is_added {
         true => Json(AddedBranch::Transaction(Box::new(known))).into_response(),
-        false => outcome(known),
+        false => outcome_response(known),
     }
 }
 
 fn session_added(added: AddedSession) -> Response {
     match added {
         AddedSession::Ready(session) => Json(AddedBranch::Session(session)).into_response(),
-        AddedSession::NotTaken(known) => outcome(*known),
+        AddedSession::NotTaken(known) => outcome_response((*known).into()),
     }
 }
 
@@ -287,13 +293,13 @@ impl NewBranch {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(untagged)]
 enum AddedBranch {
-    Transaction(Box<wire::Transaction>),
+    Transaction(Box<wire::TransactionView>),
     Session(wire::Session),
 }
 
 /// The transaction and the options of a command, as its address and query say.
 struct ToOne<'a> {
-    transactions: Scoped<'a>,
+    transactions: ScopedApi<'a>,
     by: &'a Caller,
     gid: &'a str,
     dry_run: bool,
@@ -321,7 +327,7 @@ async fn tell(
     let (dry_run, anyway) = (how.is_dry(None)?, how.is_anyway(verb)?);
     let fresh_key = how.is_fresh(verb)?;
     let trace = Trace::of(request.headers());
-    let transactions = api.transactions().within(&scope).with_trace(&trace);
+    let transactions = api.transactions().api_within(&scope).with_trace(&trace);
     if let Some(joined) = joins::joined(transactions, gid, request.headers()).await? {
         return joins::tell(&joined, (verb, dry_run), &by, request).await;
     }
@@ -352,7 +358,7 @@ impl ToOne<'_> {
     async fn give(
         self,
         command: OperatorCommand,
-        then: fn(wire::Transaction) -> Response,
+        then: fn(wire::TransactionView) -> Response,
     ) -> Result<Response, Problem> {
         let Self { transactions, by, gid, dry_run, .. } = self;
         Ok(match dry_run {
@@ -368,8 +374,8 @@ impl ToOne<'_> {
     params(("gid" = String, Path, description = "The transaction's gid."), How),
     request_body = Option<wire::CommitTransaction>,
     responses(
-        (status = 200, description = "Committed.", body = wire::Transaction),
-        (status = 202, description = "Not known yet: ask again.", body = wire::Transaction),
+        (status = 200, description = "Committed.", body = wire::TransactionView),
+        (status = 202, description = "Not known yet: ask again.", body = wire::TransactionView),
         (status = 409, description = "The transaction is aborted, or not held.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -381,9 +387,9 @@ async fn commit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
         to.transactions.make_room(to.gid, place).await?;
     }
     if to.dry_run {
-        return Box::pin(to.give(OperatorCommand::CommitWith(wanted), outcome)).await;
+        return Box::pin(to.give(OperatorCommand::CommitWith(wanted), outcome_response)).await;
     }
-    Ok(outcome(to.transactions.commit(to.gid, wanted, &to.by.0).await?))
+    Ok(outcome_response(to.transactions.commit(to.gid, wanted, &to.by.0).await?))
 }
 
 /// Aborts a transaction that is not decided.
@@ -392,8 +398,8 @@ async fn commit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     params(("gid" = String, Path, description = "The transaction's gid."), How, joins::Headers),
     request_body = Option<wire::AbortTransaction>,
     responses(
-        (status = 200, description = "Aborted, as asked.", body = wire::Transaction),
-        (status = 202, description = "Not known yet: ask again.", body = wire::Transaction),
+        (status = 200, description = "Aborted, as asked.", body = wire::TransactionView),
+        (status = 202, description = "Not known yet: ask again.", body = wire::TransactionView),
         (status = 409, description = "The transaction is already committed.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -410,7 +416,7 @@ async fn abort(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     params(("gid" = String, Path, description = "The transaction's gid.")),
     request_body = wire::OpenLeased,
     responses(
-        (status = 202, description = "It is open.", body = wire::Transaction),
+        (status = 202, description = "It is open.", body = wire::TransactionView),
         (status = 409, description = "The transaction is aborted, or its lease has ended.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -420,9 +426,9 @@ async fn open(to: ToOne<'_>, request: Request) -> Result<Response, Problem> {
     Ok(begun(to.transactions.open_leased(to.gid, wanted, &trace).await, Some(to.gid.into())))
 }
 
-fn aborted(known: wire::Transaction) -> Response {
+fn aborted(known: wire::TransactionView) -> Response {
     match known.outcome {
-        Outcome::Unknown => outcome(known),
+        Outcome::Unknown => outcome_response(known),
         Outcome::Aborted | Outcome::Committed => as_known(known),
     }
 }
@@ -432,7 +438,7 @@ fn aborted(known: wire::Transaction) -> Response {
     post, path = "/v1/transactions/{gid}:retry", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), How),
     request_body = Option<wire::RetryNow>,
-    responses((status = 200, description = "The retry has begun.", body = wire::Transaction))
+    responses((status = 200, description = "The retry has begun.", body = wire::TransactionView))
 ))]
 async fn retry(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let (wanted, fresh_key) = (body::json_or_empty(body).await?, to.fresh_key);
@@ -444,7 +450,7 @@ async fn retry(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     post, path = "/v1/transactions/{gid}:edit", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), How),
     request_body = wire::Edit,
-    responses((status = 200, description = "The attempt has begun.", body = wire::Transaction))
+    responses((status = 200, description = "The attempt has begun.", body = wire::TransactionView))
 ))]
 async fn edit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let edit: wire::Edit = body::json(body).await?;
@@ -460,7 +466,7 @@ async fn edit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     post, path = "/v1/transactions/{gid}:resolve", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), How),
     request_body = wire::Resolve,
-    responses((status = 200, description = "The result is recorded.", body = wire::Transaction))
+    responses((status = 200, description = "The result is recorded.", body = wire::TransactionView))
 ))]
 async fn resolve(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let (wanted, anyway) = (body::json(body).await?, to.anyway);
@@ -474,12 +480,12 @@ async fn resolve(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     post, path = "/v1/transactions/{gid}:rerun", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), How),
     request_body = wire::Rerun,
-    responses((status = 200, description = "The work has begun.", body = wire::Transaction))
+    responses((status = 200, description = "The work has begun.", body = wire::TransactionView))
 ))]
 async fn rerun(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     to.give(OperatorCommand::Rerun(body::json(body).await?), as_known).await
 }
 
-fn as_known(transaction: wire::Transaction) -> Response {
+fn as_known(transaction: wire::TransactionView) -> Response {
     confirmed(transaction).map(Json).into_response()
 }

@@ -55,7 +55,7 @@ async fn list(
     Extension(scope): Extension<Scope>,
     _: NoQuery,
 ) -> Result<Json<WorkerList>, Problem> {
-    Ok(Json(api.transactions().within(&scope).workers().await?))
+    Ok(Json(api.transactions().api_within(&scope).workers().await?))
 }
 
 /// Takes a worker's results, renews its leases, and gives it calls.
@@ -79,5 +79,5 @@ async fn poll(
         return Err(Problem::new(&codes::NO_SUCH_ROUTE, "a resource of workers accepts `:poll`"));
     };
     let poll: WorkerPoll = body::json(request).await?;
-    Ok(Json(api.transactions().within(&scope).poll(resource, poll, &place).await?))
+    Ok(Json(api.transactions().api_within(&scope).poll(resource, poll, &place).await?))
 }

@@ -1,9 +1,6 @@
 //! Reads the bodies of requests: limited in size and time, declared as JSON, and converted to a
 //! wire type. Also writes the bodies of answers.
 
-mod extended;
-mod unknown_field;
-
 use std::{borrow::Cow, time::Duration};
 
 use axum::{
@@ -18,10 +15,6 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout_at};
 
-pub(crate) use self::{
-    extended::{json_with_selection, parse_with_labels},
-    unknown_field::{explain_unknown, fields_of},
-};
 use super::{Problem, codes, door::RequestPermit};
 
 /// The time limit for receiving a body.
@@ -54,21 +47,13 @@ pub(crate) async fn declared_json(request: Request) -> Result<Bytes, Problem> {
 /// # Errors
 /// What is wrong with the body. Nothing has happened.
 pub async fn json_or_empty<T: DeserializeOwned + Default>(request: Request) -> Result<T, Problem> {
-    let bytes = declared_json_or_empty(request).await?;
+    let declared = check_content_type(&request);
+    let bytes = bytes(request).await?;
     if bytes.is_empty() {
         return Ok(T::default());
     }
+    declared?;
     parse(&bytes)
-}
-
-/// As [`declared_json`], but an empty body need not be declared.
-pub(crate) async fn declared_json_or_empty(request: Request) -> Result<Bytes, Problem> {
-    let declared = check_content_type(&request);
-    let bytes = bytes(request).await?;
-    if !bytes.is_empty() {
-        declared?;
-    }
-    Ok(bytes)
 }
 
 /// An answer in JSON. It replaces axum's own type, whose buffer is slow for the many small pieces

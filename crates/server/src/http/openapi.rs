@@ -1,10 +1,10 @@
 //! The OpenAPI document, generated from the documentation of the features' handlers.
 
-mod extended;
 mod null;
 
+use handfast_client::wire;
 use utoipa::{
-    Modify, OpenApi as _,
+    Modify, OpenApi as _, PartialSchema as _,
     openapi::{
         Content, OneOfBuilder, OpenApi, Ref, RefOr, ResponseBuilder, Schema, SecurityRequirement,
         Server,
@@ -34,7 +34,7 @@ struct Common;
 
 impl Modify for Common {
     fn modify(&self, document: &mut OpenApi) {
-        extended::merge_fields(document);
+        flatten_bulk_restarted(document);
         null::take_out(document);
         name_variants(document);
         // Relative to the document, so that it includes the prefix of a proxy.
@@ -58,6 +58,22 @@ impl Modify for Common {
                 dry_run_has_its_own_answer(operation);
             }
         }
+    }
+}
+
+/// Replaces the `allOf` that is derived for a type with a flattened field by one object, since JSON
+/// does not show that its fields come from two types.
+fn flatten_bulk_restarted(document: &mut OpenApi) {
+    let Some(components) = &mut document.components else { return };
+    if let RefOr::T(Schema::Object(common)) = wire::BulkDone::schema()
+        && let Some(RefOr::T(schema)) = components.schemas.get_mut("BulkRestarted")
+        && let Schema::AllOf(parts) = schema
+        && let Some(RefOr::T(Schema::Object(mut whole))) = parts.items.pop()
+    {
+        whole.description = parts.description.take();
+        whole.properties.extend(common.properties);
+        whole.required.extend(common.required);
+        *schema = Schema::Object(whole);
     }
 }
 

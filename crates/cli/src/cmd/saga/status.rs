@@ -3,8 +3,7 @@
 use std::fmt::Write as _;
 
 use handfast_client::wire::{
-    BranchRuns, Extended, FailingStep, RunFailure, RunsWindow, SagaRuns, SagaRunsDetails,
-    VersionRuns,
+    BranchRuns, FailingStep, RunCounts, RunFailure, RunsWindow, VersionRuns,
 };
 
 use crate::{
@@ -13,7 +12,7 @@ use crate::{
 };
 
 /// Shows the last version, and each other one that has runs.
-pub fn text(Extended { base: runs, extra }: &Extended<SagaRuns, SagaRunsDetails>) -> String {
+pub fn text(runs: &RunCounts) -> String {
     let mut text = String::new();
     for what in &runs.unchecked {
         let _ = writeln!(text, "Not counted: {}\n", crate::output::clean(what));
@@ -38,9 +37,9 @@ pub fn text(Extended { base: runs, extra }: &Extended<SagaRuns, SagaRunsDetails>
     let since = since_ms.map(|at| format!(", since {}", utc(at))).unwrap_or_default();
     let which = if complete { "all" } else { "the last" };
     let _ = writeln!(text, "Decided runs that are counted: {which} {count}{since}");
-    if !extra.failing_steps.is_empty() {
+    if !runs.failing_steps.is_empty() {
         text.push_str("\nAmong the last runs that had a failure:\n");
-        text.push_str(&failing_steps(&extra.failing_steps));
+        text.push_str(&failing_steps(&runs.failing_steps));
     }
     text
 }

@@ -1,16 +1,13 @@
 //! `handfast tx begin`.
 
-mod request;
-
 use std::{path::Path, time::Duration};
 
 use handfast_client::{
     Handfast, Outcome,
-    wire::{self, BeginTransaction, TransactionIsolation},
+    wire::{self, BeginTransaction, TransactionIsolation, TransactionRequest},
 };
 use tokio::time::{Instant, timeout_at};
 
-use self::request::Request;
 use super::{show, tell, tell_started, tell_taken};
 use crate::{
     args::{Level, Wait, WaitFor},
@@ -24,11 +21,11 @@ pub fn request(
     file: &Path,
     gid: Option<String>,
     isolation: Option<Level>,
-) -> Result<Request, Failure> {
-    let Request { mut begin, labels } = file::parsed(file)?;
-    begin.gid = gid.or(begin.gid);
-    begin.isolation = isolation.map(Into::into).or(begin.isolation);
-    Ok(Request { begin, labels })
+) -> Result<TransactionRequest, Failure> {
+    let mut request: TransactionRequest = file::parsed(file)?;
+    request.gid = gid.or(request.gid);
+    request.isolation = isolation.map(Into::into).or(request.isolation);
+    Ok(request)
 }
 
 pub async fn run(
@@ -52,7 +49,7 @@ pub async fn run(
     if is_snapshot(&begin)
         && let Some(answered) = outcome.transaction()
     {
-        output.data(answered, show::snapshot);
+        output.data(&answered.clone().into(), show::snapshot);
         return Ok(if outcome.is_committed() { Exit::Ok } else { Exit::No });
     }
     let is_held = matches!(&outcome, Outcome::Unknown(unknown) if unknown.is_held());

@@ -2,7 +2,7 @@
 
 use handfast_client::{
     Handfast,
-    wire::{self, CurrentStep, DetailedPage, Extended, LineDetails, StuckAt, TransactionLine},
+    wire::{self, CurrentStep, ListedTransaction, StuckAt, TransactionList},
 };
 
 use super::show::{self, details};
@@ -29,8 +29,6 @@ const HEAD: [&str; 11] = [
 /// The columns after these are shown only if a row has something in them.
 const FIXED_COLUMNS: usize = 5;
 
-type Line = Extended<TransactionLine, LineDetails>;
-
 pub async fn run(
     hf: &Handfast,
     filter: Filter,
@@ -53,9 +51,10 @@ async fn pages(
     hf: &Handfast,
     filter: Filter,
     wanted: Option<u32>,
-) -> Result<DetailedPage, Failure> {
-    let (mut filter, selection) = filter.into_parts();
-    let mut all = DetailedPage::default();
+) -> Result<TransactionList, Failure> {
+    let (filter, selection) = filter.into_parts();
+    let mut filter = selection.with(filter);
+    let mut all = TransactionList::default();
     loop {
         let have = u32::try_from(all.transactions.len()).unwrap_or(u32::MAX);
         let missing = wanted.map_or(PAGE, |wanted| wanted.saturating_sub(have));
@@ -63,7 +62,7 @@ async fn pages(
             return Ok(all);
         }
         filter.limit = Some(missing.min(PAGE));
-        let page = hf.list_runs(&filter, &selection).await?;
+        let page = hf.find(&filter).await?;
         all.transactions.extend(page.transactions);
         all.unchecked.extend(page.unchecked);
         all.unchecked.dedup();
@@ -75,7 +74,7 @@ async fn pages(
     }
 }
 
-fn lines(transactions: &[Line]) -> String {
+fn lines(transactions: &[ListedTransaction]) -> String {
     let now = now_ms();
     let mut rows: Vec<_> = transactions.iter().map(|line| row(line, now)).collect();
     let mut head = HEAD.to_vec();
@@ -90,14 +89,14 @@ fn lines(transactions: &[Line]) -> String {
     table(&head, &rows)
 }
 
-fn row(Extended { base: line, extra }: &Line, now_ms: u64) -> Vec<String> {
-    let mark = match (line.stuck, extra.restarted) {
+fn row(line: &ListedTransaction, now_ms: u64) -> Vec<String> {
+    let mark = match (line.stuck, line.restarted) {
         (true, _) => ", STUCK",
         (false, true) => ", restarted",
         (false, false) => "",
     };
     let [stuck_at, last_answer] = stuck(&line.stuck_at);
-    let [step, failing] = current_step(&extra.steps);
+    let [step, failing] = current_step(&line.steps);
     vec![
         line.gid.clone(),
         format!("{}{mark}", show::state_word(line.state)),
@@ -107,7 +106,7 @@ fn row(Extended { base: line, extra }: &Line, now_ms: u64) -> Vec<String> {
         waits_for(&line.waiting, now_ms),
         stuck_at,
         last_answer,
-        details::labels_text(&extra.labels),
+        details::labels_text(&line.labels),
         step,
         failing,
     ]

@@ -15,7 +15,7 @@ use std::fmt::Write as _;
 
 use handfast_client::wire::{
     BranchKind, BranchState, BranchView, CallView, Decide, State, StepFailure, TimelineEntry,
-    Transaction, TransactionDetails,
+    TransactionView,
 };
 use handfast_saga::kind_word;
 
@@ -29,8 +29,9 @@ pub use waits::awaited;
 /// The longest output, or answer in a list, that is shown in full; `--json` shows more.
 const SHOWN_CHARS_MAX: usize = 60;
 
-pub fn page(t: &Transaction, extra: Option<&TransactionDetails>, now_ms: u64) -> String {
-    let failures = extra.map_or(&[][..], |extra| extra.step_failures.as_slice());
+/// `has_details`: the view comes from a `GET`, so it says whether the run was restarted.
+pub fn page(t: &TransactionView, has_details: bool, now_ms: u64) -> String {
+    let failures = t.step_failures.as_slice();
     // The node's clock may be ahead of ours, as a test clock is.
     let now_ms = t.timeline.last().map_or(now_ms, |entry| entry.at_ms.max(now_ms));
     let waits = if waits::only_waits(t) { ", waiting" } else { "" };
@@ -47,7 +48,7 @@ pub fn page(t: &Transaction, extra: Option<&TransactionDetails>, now_ms: u64) ->
     if let Some(saga) = &t.saga {
         let _ = writeln!(text, "  A run of the saga {saga}.");
     }
-    text.extend(extra.map(details::lines));
+    text.push_str(&details::lines(t));
     text.extend(t.branches.iter().filter_map(starts::line));
     if let Some(trace_id) = &t.trace_id {
         let _ = writeln!(text, "  Its trace id is {}.", clean(trace_id));
@@ -62,12 +63,12 @@ pub fn page(t: &Transaction, extra: Option<&TransactionDetails>, now_ms: u64) ->
         }
         Decide::Paxos => text.push_str("  Its shards may decide without the node (paxos).\n"),
     }
-    text.push_str(&because(t, extra.is_some_and(|extra| extra.restarted_as.is_some())));
+    text.push_str(&because(t, t.restarted_as.is_some()));
     text.push_str(&undone(t));
     let next = next::lines(t, failures, now_ms);
     text.push_str(&details::failures(t, failures, &format!("{text}{next}")));
     text.push_str(&next);
-    text.extend(extra.and_then(|extra| details::restart_hint(t, extra)));
+    text.extend(details::restart_hint(t).filter(|_| has_details));
     if !t.branches.is_empty() {
         let _ = write!(text, "\n{}", branches(t, failures, now_ms));
         let _ = write!(text, "\n{}", there(&t.branches));
@@ -83,7 +84,7 @@ pub fn page(t: &Transaction, extra: Option<&TransactionDetails>, now_ms: u64) ->
 }
 
 /// The page of a snapshot read: its rows, or why there are none.
-pub fn snapshot(t: &Transaction) -> String {
+pub fn snapshot(t: &TransactionView) -> String {
     match t.reason {
         Some(_) => format!("The snapshot was not read.\n{}", because(t, false)),
         None if t.results.is_empty() => {
@@ -94,7 +95,7 @@ pub fn snapshot(t: &Transaction) -> String {
 }
 
 /// Why it has aborted.
-fn because(t: &Transaction, is_restarted: bool) -> String {
+fn because(t: &TransactionView, is_restarted: bool) -> String {
     let mut text = String::new();
     if let Some(reason) = &t.reason {
         let branch = reason.branch.as_ref().map(|b| format!("branch {b}: ")).unwrap_or_default();
@@ -132,7 +133,7 @@ pub fn state_word(state: State) -> &'static str {
     }
 }
 
-fn held(t: &Transaction) -> &'static str {
+fn held(t: &TransactionView) -> &'static str {
     if t.branches.iter().any(|b| b.session) {
         "its application prepares its sessions, and then asks to commit"
     } else if t.joinable {
@@ -144,7 +145,7 @@ fn held(t: &Transaction) -> &'static str {
     }
 }
 
-fn meaning(t: &Transaction, now_ms: u64) -> String {
+fn meaning(t: &TransactionView, now_ms: u64) -> String {
     let decided = t.decided_at_ms.map(|at| format!(" {}", relative(at, now_ms)));
     let decided = decided.unwrap_or_default();
     match t.state {
@@ -202,17 +203,17 @@ fn meaning(t: &Transaction, now_ms: u64) -> String {
 }
 
 /// Whether the timeline has this entry for the branch.
-fn was(t: &Transaction, b: &BranchView, what: &str) -> bool {
+fn was(t: &TransactionView, b: &BranchView, what: &str) -> bool {
     t.timeline.iter().any(|line| line.what == what && line.branch.as_ref() == Some(&b.name))
 }
 
 /// Whether a branch that was lost is being run again.
-fn is_rerun(t: &Transaction, b: &BranchView) -> bool {
+fn is_rerun(t: &TransactionView, b: &BranchView) -> bool {
     b.state == BranchState::InDoubt && t.state == State::Mixed && was(t, b, "run again")
 }
 
 /// How much of a mixed transaction has happened.
-fn mixed(t: &Transaction) -> &'static str {
+fn mixed(t: &TransactionView) -> &'static str {
     let is_commit = t.reason.is_none();
     let is_against = |b: &BranchView| match b.state {
         BranchState::Heuristic => true,
@@ -227,7 +228,7 @@ fn mixed(t: &Transaction) -> &'static str {
 }
 
 /// Whether a branch has happened, as an operator last declared it.
-fn resolved_as(t: &Transaction, b: &BranchView) -> Option<bool> {
+fn resolved_as(t: &TransactionView, b: &BranchView) -> Option<bool> {
     let lines = t.timeline.iter().rev().filter(|line| line.branch.as_ref() == Some(&b.name));
     lines.into_iter().find_map(|line| match line.what.as_str() {
         "declared done" => Some(true),
@@ -238,12 +239,12 @@ fn resolved_as(t: &Transaction, b: &BranchView) -> Option<bool> {
 }
 
 /// The branches that have not started.
-fn waiting(t: &Transaction) -> impl Iterator<Item = &BranchView> {
+fn waiting(t: &TransactionView) -> impl Iterator<Item = &BranchView> {
     t.branches.iter().filter(|b| b.state == BranchState::Waiting && b.waiting.is_none())
 }
 
 /// A branch that was finished against the decision, and that no operator has resolved.
-fn against(t: &Transaction) -> Option<&BranchView> {
+fn against(t: &TransactionView) -> Option<&BranchView> {
     t.branches.iter().find(|b| b.state == BranchState::Heuristic)
 }
 
@@ -255,14 +256,14 @@ fn stays(b: &BranchView) -> bool {
 }
 
 /// After an abort: whether this is a step that may be done, and has no undo.
-fn stays_in_doubt(t: &Transaction, b: &BranchView) -> bool {
+fn stays_in_doubt(t: &TransactionView, b: &BranchView) -> bool {
     let lacks_undo = !b.calls.is_empty() && b.calls.iter().all(|call| call.verb != "undo");
     let is_open = b.kind == BranchKind::Step && b.state == BranchState::InDoubt;
     is_open && t.reason.is_some() && (t.state == State::Aborted || lacks_undo)
 }
 
 /// For an abort: which steps were undone, and which were not.
-fn undone(t: &Transaction) -> String {
+fn undone(t: &TransactionView) -> String {
     let is_over = t.state == State::Aborted;
     if !is_over && t.state != State::Aborting {
         return String::new();
@@ -282,7 +283,7 @@ fn undone(t: &Transaction) -> String {
     said.map(|(what, names)| format!("  {what}: {names}.\n")).collect()
 }
 
-fn branches(t: &Transaction, failures: &[StepFailure], now_ms: u64) -> String {
+fn branches(t: &TransactionView, failures: &[StepFailure], now_ms: u64) -> String {
     let branches = &t.branches;
     let row = |b: &BranchView| {
         vec![
@@ -342,7 +343,7 @@ pub fn shortened(text: String) -> String {
     }
 }
 
-fn branch_word(t: &Transaction, b: &BranchView) -> &'static str {
+fn branch_word(t: &TransactionView, b: &BranchView) -> &'static str {
     match b.state {
         BranchState::Waiting => "waiting",
         BranchState::Working => "working",
@@ -368,7 +369,7 @@ fn branch_word(t: &Transaction, b: &BranchView) -> &'static str {
     }
 }
 
-fn timeline(t: &Transaction, now_ms: u64) -> String {
+fn timeline(t: &TransactionView, now_ms: u64) -> String {
     let entries = &t.timeline;
     // Only transactions with a plan, and those of Paxos commit, record that they begin.
     let begun = entries.iter().find(|entry| entry.what == "begun");
@@ -404,7 +405,7 @@ fn timeline(t: &Transaction, now_ms: u64) -> String {
 }
 
 /// `before_ms` is the time of the entry before, if it is known.
-fn row(t: &Transaction, entry: &TimelineEntry, before_ms: Option<u64>) -> Vec<String> {
+fn row(t: &TransactionView, entry: &TimelineEntry, before_ms: Option<u64>) -> Vec<String> {
     let passed = before_ms.map(|before_ms| span(entry.at_ms.saturating_sub(before_ms)));
     let detail = detail(entry);
     let branch = t.branches.iter().find(|b| entry.branch.as_ref() == Some(&b.name));

@@ -60,48 +60,69 @@ impl<T: Hide> Hide for Option<T> {
     }
 }
 
-impl Hide for wire::Transaction {
+impl<T: Hide> Hide for Vec<T> {
     fn hide(&mut self, scope: &Scope) {
-        self.reason.iter_mut().for_each(|reason| reason.message.hide(scope));
-        for branch in &mut self.branches {
-            branch.waits_for.hide(scope);
-            branch.last_answer.hide(scope);
-            branch.refusal.iter_mut().for_each(|refusal| refusal.message.hide(scope));
-            let failures = branch.items.iter_mut().flat_map(|items| &mut items.failures);
-            failures.for_each(|failure| failure.last_answer.hide(scope));
-        }
-        for entry in &mut self.timeline {
-            entry.detail.hide(scope);
-            entry.attempt.iter_mut().for_each(|attempt| attempt.answer.hide(scope));
-        }
+        self.iter_mut().for_each(|one| one.hide(scope));
     }
 }
 
-impl Hide for (bool, wire::Transaction) {
+impl<T: Hide> Hide for (bool, T) {
     fn hide(&mut self, scope: &Scope) {
-        self.1.hide(scope);
+        let (_, answer) = self;
+        answer.hide(scope);
     }
 }
 
-impl Hide for wire::TransactionPage {
+impl Hide for wire::TransactionView {
     fn hide(&mut self, scope: &Scope) {
-        let stuck = self.transactions.iter_mut().flat_map(|line| &mut line.stuck_at);
-        stuck.for_each(|at| at.last_answer.hide(scope));
+        self.reason.hide(scope);
+        self.branches.hide(scope);
+        self.timeline.hide(scope);
+        self.step_failures.hide(scope);
     }
 }
 
-impl Hide for wire::DetailedPage {
+impl Hide for wire::AbortReason {
+    fn hide(&mut self, scope: &Scope) {
+        self.message.hide(scope);
+    }
+}
+
+impl Hide for wire::BranchView {
+    fn hide(&mut self, scope: &Scope) {
+        self.waits_for.hide(scope);
+        self.last_answer.hide(scope);
+        self.refusal.hide(scope);
+        let failures = self.items.iter_mut().flat_map(|items| &mut items.failures);
+        failures.for_each(|failure| failure.last_answer.hide(scope));
+    }
+}
+
+impl Hide for wire::TimelineEntry {
+    fn hide(&mut self, scope: &Scope) {
+        self.detail.hide(scope);
+        self.attempt.iter_mut().for_each(|attempt| attempt.answer.hide(scope));
+    }
+}
+
+impl Hide for wire::TransactionList {
     fn hide(&mut self, scope: &Scope) {
         for line in &mut self.transactions {
-            line.base.stuck_at.iter_mut().for_each(|at| at.last_answer.hide(scope));
-            line.extra.steps.iter_mut().for_each(|step| step.failure.hide(scope));
+            line.stuck_at.hide(scope);
+            line.steps.hide(scope);
         }
     }
 }
 
-impl Hide for wire::TransactionDetails {
+impl Hide for wire::StuckAt {
     fn hide(&mut self, scope: &Scope) {
-        self.step_failures.iter_mut().for_each(|failure| failure.hide(scope));
+        self.last_answer.hide(scope);
+    }
+}
+
+impl Hide for wire::CurrentStep {
+    fn hide(&mut self, scope: &Scope) {
+        self.failure.hide(scope);
     }
 }
 

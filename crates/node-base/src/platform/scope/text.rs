@@ -20,7 +20,8 @@ impl Scope {
     ///
     /// # Errors
     /// The first resource or name outside the scope.
-    pub fn check_begin(&self, wanted: &wire::BeginTransaction) -> Result<(), Problem> {
+    #[doc(hidden)]
+    pub fn check_request(&self, wanted: &wire::TransactionRequest) -> Result<(), Problem> {
         wanted.gid.iter().try_for_each(|gid| self.check_name("gid", gid))?;
         wanted.ask.iter().try_for_each(|ask| self.check_resource("ask.resource", &ask.resource))?;
         wanted.sessions.values().try_for_each(|at| self.check_resource("sessions", at))?;
@@ -94,8 +95,8 @@ impl Scope {
     #[doc(hidden)]
     pub fn check_chosen(
         &self,
-        written: &wire::SagaDefinition,
-        run: Option<&wire::BeginTransaction>,
+        written: &wire::Definition,
+        run: Option<&wire::TransactionRequest>,
     ) -> Result<(), Problem> {
         let fixed = all_names(&written.locks, &written.branches);
         let filled = run.map_or_else(|| fixed.clone(), |run| all_names(&run.locks, &run.branches));

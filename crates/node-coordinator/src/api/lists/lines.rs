@@ -16,8 +16,6 @@ use handfast_wire as wire;
 
 use crate::model::view::{WAITING, details::recorded_steps, rules, state, stuck, voting_state};
 
-pub(crate) type DetailedLine = wire::Extended<wire::TransactionLine, wire::LineDetails>;
-
 /// The beginning of the saga's part of a label.
 pub(super) const SAGA: &str = "!saga=";
 
@@ -29,21 +27,14 @@ pub(super) fn voting_line(
     gid: &str,
     voting: &Voting,
     since_ms: Option<u64>,
-) -> wire::TransactionLine {
-    let there = voting.branches.iter().map(|voter| voter.resource.clone());
-    let mut resources: Vec<String> = there.collect();
-    resources.sort_unstable();
-    resources.dedup();
-    wire::TransactionLine {
-        gid: gid.into(),
-        state: voting_state(voting),
-        stuck: false,
-        stuck_at: Vec::new(),
-        waiting: Vec::new(),
-        resources,
-        saga: saga_of(voting).cloned(),
-        changed_at_ms: since_ms.unwrap_or_else(now_ms),
-    }
+) -> wire::ListedTransaction {
+    let changed_at_ms = since_ms.unwrap_or_else(now_ms);
+    let mut line = wire::ListedTransaction::new(gid.into(), voting_state(voting), changed_at_ms);
+    line.resources.extend(voting.branches.iter().map(|voter| voter.resource.clone()));
+    line.resources.sort_unstable();
+    line.resources.dedup();
+    line.saga = saga_of(voting).cloned();
+    line
 }
 
 /// The saga of a line, with its version.
@@ -60,30 +51,32 @@ pub(crate) fn is_in_scope(line: &Line, scope: &Scope) -> bool {
 
 /// Builds a line from the log's index. It gets its steps only if the transaction's records must be
 /// read anyway.
-pub(super) fn recorded_line(reader: &dyn LogReader, line: Line, has_steps: bool) -> DetailedLine {
+pub(super) fn recorded_line(
+    reader: &dyn LogReader,
+    line: Line,
+    has_steps: bool,
+) -> wire::ListedTransaction {
     let words: Vec<&str> = line.label.split(' ').collect();
     let resources = words.iter().filter(|word| !word.starts_with('!'));
     let is_stuck = words.contains(&"!stuck");
     let has_more = is_stuck || line.state.ends_with(WAITING);
     let saved = if has_more { recorded(reader, &line.name) } else { Saved::default() };
-    let mut extra = wire::LineDetails::default();
-    extra.labels.extend(words.iter().copied().filter_map(labels::parse));
-    extra.restarted = words.contains(&Known::RESTARTED);
-    if has_steps {
-        extra.steps = recorded_steps(&saved);
+    let saga = saga_in(&line).map(String::from);
+    let mut listed =
+        wire::ListedTransaction::new(line.name, state(&line.state), line.changed_at_ms);
+    listed.saga = saga;
+    listed.resources.extend(resources.map(|word| (*word).into()));
+    listed.labels.extend(words.iter().copied().filter_map(labels::parse));
+    listed.restarted = words.contains(&Known::RESTARTED);
+    listed.stuck = is_stuck;
+    if let Some(known) = &saved.known {
+        listed.stuck_at = stuck::stuck_at(known, &Live::default());
+        listed.waiting = rules::waiting(known);
     }
-    let known = saved.known.as_ref();
-    let base = wire::TransactionLine {
-        stuck: is_stuck,
-        stuck_at: known.map(|it| stuck::stuck_at(it, &Live::default())).unwrap_or_default(),
-        waiting: known.map(rules::waiting).unwrap_or_default(),
-        state: state(&line.state),
-        resources: resources.map(|word| (*word).into()).collect(),
-        saga: saga_in(&line).map(String::from),
-        changed_at_ms: line.changed_at_ms,
-        gid: line.name,
-    };
-    DetailedLine { base, extra }
+    if has_steps {
+        listed.steps = recorded_steps(&saved);
+    }
+    listed
 }
 
 /// A transaction's state, replayed from the log. It is empty if the records cannot be read: the
@@ -92,14 +85,12 @@ pub(super) fn recorded(reader: &dyn LogReader, gid: &str) -> Saved {
     stuck::saved(&reader.stream(gid).unwrap_or_default())
 }
 
-pub(crate) fn page_of(lines: Vec<DetailedLine>, next: Option<String>) -> wire::DetailedPage {
-    let mut page = wire::DetailedPage::default();
+pub(crate) fn page_of(
+    lines: Vec<wire::ListedTransaction>,
+    next: Option<String>,
+) -> wire::TransactionList {
+    let mut page = wire::TransactionList::default();
     page.transactions = lines;
     page.next = next;
     page
-}
-
-pub(crate) fn without_details(page: wire::DetailedPage) -> wire::TransactionPage {
-    let transactions = page.transactions.into_iter().map(|line| line.base).collect();
-    wire::TransactionPage { transactions, next: page.next, unchecked: page.unchecked }
 }

@@ -1,5 +1,4 @@
-//! The options of a list of transactions beyond its [`wire::ListFilter`]: labels, a range of times,
-//! and whether lines show their current steps. Lists and bulk commands check them here.
+//! The checked labels and times of a list's filter, and whether lines show their current steps. Lists and bulk commands check them here.
 //!
 //! The log applies the labels and times to its own lines. Lines from other sources, such as memory,
 //! must pass [`ListOptions::selects`], so that a page obeys one filter throughout.
@@ -12,7 +11,6 @@ use handfast_node_base::{
 use handfast_saga::labels::LABELS_MAX;
 use handfast_wire as wire;
 
-use super::lines::DetailedLine;
 use crate::{api::details::NOT_MIGRATED, model::view::details::recorded_steps};
 
 #[derive(Clone, Default)]
@@ -25,9 +23,12 @@ pub(crate) struct ListOptions {
 }
 
 impl ListOptions {
-    pub(crate) fn new(wanted: &wire::Selection, is_migrated: bool) -> Result<Self, Problem> {
+    pub(crate) fn new(
+        wanted: &wire::TransactionFilter,
+        is_migrated: bool,
+    ) -> Result<Self, Problem> {
         let bad_query = |detail: String| Problem::new(&codes::BAD_QUERY, detail);
-        let wire::Selection { ref label, since_ms, until_ms, .. } = *wanted;
+        let wire::TransactionFilter { ref label, since_ms, until_ms, .. } = *wanted;
         if since_ms.zip(until_ms).is_some_and(|(since, until)| since > until) {
             return Err(bad_query("`since_ms` is after `until_ms`".into()).cure("Swap the times."));
         }
@@ -50,29 +51,27 @@ impl ListOptions {
     }
 
     /// Whether a line fits these options. This is for lines that the log has not filtered.
-    pub(crate) fn selects(&self, line: &DetailedLine) -> bool {
+    pub(crate) fn selects(&self, line: &wire::ListedTransaction) -> bool {
         let LogSelection { words, since_ms, until_ms } = &self.selection;
         let has_label = |word: &String| {
-            line.extra.labels.iter().any(|(name, text)| labels::word(name, text) == *word)
+            line.labels.iter().any(|(name, text)| labels::word(name, text) == *word)
         };
-        let is_aborted = matches!(line.base.state, wire::State::Aborting | wire::State::Aborted);
+        let is_aborted = matches!(line.state, wire::State::Aborting | wire::State::Aborted);
         words.iter().all(has_label)
-            && since_ms.is_none_or(|since_ms| line.base.changed_at_ms >= since_ms)
-            && until_ms.is_none_or(|until_ms| line.base.changed_at_ms < until_ms)
+            && since_ms.is_none_or(|since_ms| line.changed_at_ms >= since_ms)
+            && until_ms.is_none_or(|until_ms| line.changed_at_ms < until_ms)
             && (is_aborted || !self.only_aborted)
     }
 
-    /// The details of a line whose records have been read.
-    pub(crate) fn details(&self, saved: &Saved) -> wire::LineDetails {
-        let mut details = wire::LineDetails::default();
+    /// Adds the labels and steps to a line whose records have been read.
+    pub(crate) fn add_details(&self, line: &mut wire::ListedTransaction, saved: &Saved) {
         if let Some(known) = &saved.known {
-            details.labels.extend(known.labels().iter().cloned());
-            details.restarted = known.next_try().is_some();
+            line.labels.extend(known.labels().iter().cloned());
+            line.restarted = known.next_try().is_some();
         }
         if self.has_steps {
-            details.steps = recorded_steps(saved);
+            line.steps = recorded_steps(saved);
         }
-        details
     }
 }
 

@@ -22,9 +22,7 @@ use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    lines::{
-        DetailedLine, SAGA, is_in_scope, page_of, recorded_line, saga_in, saga_of, voting_line,
-    },
+    lines::{SAGA, is_in_scope, page_of, recorded_line, saga_in, saga_of, voting_line},
     options::ListOptions,
 };
 use crate::{
@@ -44,7 +42,7 @@ const LOG_PAGES_MAX: usize = 20;
 /// The query for one page.
 #[derive(Clone)]
 pub(crate) struct List {
-    filter: wire::ListFilter,
+    filter: wire::TransactionFilter,
     after: Option<Cursor>,
     limit: usize,
     /// The query to the log; `None` if only memory knows the wanted state.
@@ -55,7 +53,7 @@ pub(crate) struct List {
 }
 
 /// Lines of transactions that wait for votes, each with its run.
-pub(crate) type VotingLines = Vec<(RunId, wire::TransactionLine)>;
+pub(crate) type VotingLines = Vec<(RunId, wire::ListedTransaction)>;
 
 /// What memory knows of a transaction beyond its line in the log.
 #[derive(Serialize, Deserialize)]
@@ -100,7 +98,7 @@ impl Cursor {
 }
 
 impl List {
-    pub(crate) fn new(filter: wire::ListFilter) -> Result<Self, Rejected> {
+    pub(crate) fn new(filter: wire::TransactionFilter) -> Result<Self, Rejected> {
         let after = filter.after.as_ref().map(|after| {
             let no_page = || Rejected::WrongState(format!("`{after}` is no page"));
             Cursor::parse(after).ok_or_else(no_page)
@@ -234,7 +232,7 @@ impl List {
     }
 
     fn fits(&self, gid: &str, voting: &Voting) -> bool {
-        let wire::ListFilter { state, resource, saga, prefix, .. } = &self.filter;
+        let wire::TransactionFilter { state, resource, saga, prefix, .. } = &self.filter;
         let state_fits = match state.as_deref() {
             Some("held") => voting_state(voting) == wire::State::Held,
             Some("preparing") => voting_state(voting) == wire::State::Preparing,
@@ -265,22 +263,21 @@ impl List {
         reader: &dyn LogReader,
         scans: &Scans,
         mut voting: VotingLines,
-    ) -> Result<wire::DetailedPage, LogError> {
+    ) -> Result<wire::TransactionList, LogError> {
         let has_more = voting.len() > self.limit;
         voting.truncate(self.limit);
         let is_full = voting.len() == self.limit;
         let last = self.after(&voting);
         let mut transactions = Vec::new();
-        for (_, mut base) in voting {
-            let mut extra = wire::LineDetails::default();
+        for (_, mut line) in voting {
             // Some held transactions have records already.
-            if base.state == wire::State::Held {
-                let entries = reader.stream(&base.gid)?;
-                base.changed_at_ms = entries.last().map_or(base.changed_at_ms, |last| last.at_ms);
+            if line.state == wire::State::Held {
+                let entries = reader.stream(&line.gid)?;
+                line.changed_at_ms = entries.last().map_or(line.changed_at_ms, |last| last.at_ms);
                 // A held transaction has no current step.
-                extra = ListOptions::default().details(&stuck::saved(&entries));
+                ListOptions::default().add_details(&mut line, &stuck::saved(&entries));
             }
-            transactions.push(DetailedLine { base, extra });
+            transactions.push(line);
         }
         transactions.retain(|line| self.options.selects(line));
         let next = match &self.log {
@@ -301,7 +298,7 @@ impl List {
     }
 
     /// Whether memory may know more about a line than the log.
-    pub(super) fn is_more_in_memory(line: &wire::TransactionLine) -> bool {
+    pub(super) fn is_more_in_memory(line: &wire::ListedTransaction) -> bool {
         use wire::State::{Aborting, Committing, Running};
         line.stuck || matches!(line.state, Running | Committing | Aborting)
     }
@@ -312,22 +309,22 @@ impl List {
     pub(crate) fn add_live_details(
         &self,
         mut latest: BTreeMap<String, LiveLineDetails>,
-        page: &mut wire::DetailedPage,
+        page: &mut wire::TransactionList,
     ) {
-        let lines = page.transactions.iter_mut().filter(|line| Self::is_more_in_memory(&line.base));
-        for DetailedLine { base: line, extra } in lines {
+        let lines = page.transactions.iter_mut().filter(|line| Self::is_more_in_memory(line));
+        for line in lines {
             let Some(latest) = latest.remove(&line.gid) else { continue };
             if line.state == wire::State::Running && latest.is_held {
                 line.state = wire::State::Held;
             }
             line.waiting = latest.waiting;
-            extra.steps = latest.steps;
+            line.steps = latest.steps;
             if line.stuck && !latest.stuck_at.is_empty() {
                 line.stuck_at = latest.stuck_at;
             }
         }
         if self.wants("running") {
-            page.transactions.retain(|line| line.base.state == wire::State::Running);
+            page.transactions.retain(|line| line.state == wire::State::Running);
         }
     }
 
@@ -340,7 +337,7 @@ impl List {
         lines.sort_unstable_by_key(|(run, _)| Reverse(*run));
         lines.dedup_by_key(|(run, _)| *run);
         let mut earliest = BTreeMap::new();
-        let timed = |(run, line): (RunId, wire::TransactionLine)| {
+        let timed = |(run, line): (RunId, wire::ListedTransaction)| {
             let at_ms = earliest.entry(run.epoch).or_insert(u64::MAX);
             *at_ms = line.changed_at_ms.min(*at_ms);
             (*at_ms, (run, line))
@@ -352,7 +349,7 @@ impl List {
 }
 
 /// The query to the log for a filter; `None` if only memory knows the wanted state.
-fn log_query(filter: &wire::ListFilter) -> Result<Option<ListQuery>, Rejected> {
+fn log_query(filter: &wire::TransactionFilter) -> Result<Option<ListQuery>, Rejected> {
     let mut query = ListQuery {
         prefix: filter.prefix.clone(),
         label: filter.resource.clone(),

@@ -9,9 +9,9 @@ use handfast_core::id::check_name;
 use handfast_node_base::problem::{Problem, codes};
 use handfast_wire as wire;
 
-use super::{ForwardedCommand, Scoped};
+use super::{ForwardedCommand, ScopedApi};
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Sends a signal that the gid `requested` has refused to its later tries. The refusal stands
     /// if no restart follows that gid.
     pub(super) async fn signal_newest_try(
@@ -20,14 +20,17 @@ impl Scoped<'_> {
         signal: &wire::SendSignal,
         by: &str,
         mut refusal: Problem,
-    ) -> Result<wire::Receipt, Problem> {
+    ) -> Result<wire::Acknowledgement, Problem> {
         let mut gid = requested.to_owned();
         while let Some(later) = self.later_receiver(&gid, &refusal).await? {
             gid = later;
             let (_, call) = ForwardedCommand::Signal(signal.clone()).to(&gid, by);
             let here = self.signal_here(&gid, signal, by);
             match self.api.role.run_at_holder(&gid, call, here).await {
-                Ok(receipt) => return Ok(wire::Receipt { gid: requested.into(), ..receipt }),
+                Ok(mut receipt) => {
+                    receipt.gid = requested.into();
+                    return Ok(receipt);
+                }
                 Err(problem) => refusal = problem,
             }
         }

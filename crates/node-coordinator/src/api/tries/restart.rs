@@ -26,7 +26,7 @@ use handfast_node_base::{
 use handfast_wire as wire;
 use tokio::time::{Instant, sleep};
 
-use super::{Api, Scoped, ShowTransaction, StoredTries, later_tries, refusal, tries_used_up};
+use super::{Api, ScopedApi, ShowTransaction, StoredTries, later_tries, refusal, tries_used_up};
 use crate::{
     execution::calls,
     model::{
@@ -42,10 +42,9 @@ const CALL_ENDS_WITHIN: Duration = Duration::from_secs(2);
 const ASKS_EVERY: Duration = Duration::from_millis(10);
 const NOT_BEGUN: &str = "the log does not have: abort that try once it has begun";
 
-impl Scoped<'_> {
+impl ScopedApi<'_> {
     /// Checks whether a run can be restarted, and changes nothing. It must run at the node that has
     /// the run's state machine.
-    #[doc(hidden)]
     pub async fn check_restart(self, gid: &str) -> Result<RestartCheck, Problem> {
         let api = self.api;
         self.check_transaction(gid).await?;
@@ -85,7 +84,6 @@ impl Scoped<'_> {
     }
 
     /// Records the next try of a run, unless it has one. Returns the run as the log has it then.
-    #[doc(hidden)]
     pub async fn record_restart(
         self,
         gid: &str,
@@ -114,15 +112,13 @@ impl Scoped<'_> {
     }
 
     /// The objection to a restart that is recorded, if a delivery has left since it was checked.
-    #[doc(hidden)]
     pub async fn late_objection(self, gid: &str) -> Option<Objection> {
         let (known, live) = self.aborted_run(gid).await.ok()?;
         known.may_have_announced_abort(&live).then_some(Objection::Announced)
     }
 
-    /// As [`Scoped::show`], for a gid that another node may run.
-    #[doc(hidden)]
-    pub async fn show_at_holder(self, gid: &str) -> Result<wire::Transaction, Problem> {
+    /// As [`ScopedApi::show`], for a gid that another node may run.
+    pub async fn show_at_holder(self, gid: &str) -> Result<wire::TransactionView, Problem> {
         let call =
             ShowTransaction { gid: gid.into(), scope: self.scope.clone(), with_values: false };
         self.api.role.run_at_holder(gid, call, self.show(gid, false)).await

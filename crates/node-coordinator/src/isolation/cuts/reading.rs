@@ -37,7 +37,7 @@ impl Isolation {
     pub(crate) async fn read_snapshot(
         self: &Arc<Self>,
         begin: Begin,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         let read = self.read_checked(begin).await;
         let is_read = read.as_ref().is_ok_and(|read| read.outcome == wire::Outcome::Committed);
         match !is_read && self.role.ownership().is_handing_over() {
@@ -58,7 +58,10 @@ impl Isolation {
         }
     }
 
-    async fn read_checked(self: &Arc<Self>, begin: Begin) -> Result<wire::Transaction, Problem> {
+    async fn read_checked(
+        self: &Arc<Self>,
+        begin: Begin,
+    ) -> Result<wire::TransactionView, Problem> {
         let deadline = Instant::now() + Duration::from_millis(begin.timeout_ms);
         let (parts, names) = self.parts(begin.branches)?;
         let read = match self.cut(&parts, deadline).await {
@@ -81,7 +84,9 @@ impl Isolation {
         if let Some(reason) = &mut answered.reason {
             explain(reason, begin.timeout_ms, Instant::now() >= deadline);
         }
-        Ok(wire::Transaction { state, results, ..answered })
+        answered.state = state;
+        answered.results = results;
+        Ok(answered)
     }
 
     /// Whether another transaction has this gid.

@@ -135,8 +135,9 @@ impl Rules {
     ///
     /// # Errors
     /// The first error.
-    pub fn check_saga(&self, definition: &wire::SagaDefinition) -> Result<(), Problem> {
-        let wire::SagaDefinition { name, timeout_ms, deadline_ms, lock_wait_ms, branches, .. } =
+    #[doc(hidden)]
+    pub fn check_definition(&self, definition: &wire::Definition) -> Result<(), Problem> {
+        let wire::Definition { name, timeout_ms, deadline_ms, lock_wait_ms, branches, .. } =
             &handfast_saga::expanded(definition).map_err(rules::problem)?;
         self.timeout("timeout_ms", *timeout_ms)?;
         self.timeout("lock_wait_ms", *lock_wait_ms)?;

@@ -22,7 +22,7 @@ use handfast_saga::{
     Misplaced, Order, WAIT_MS_MAX, check_together, is_plain, known,
     template::{self, Use},
 };
-use handfast_wire::{self as wire, BeginTransaction, BranchKind, template::Name};
+use handfast_wire::{self as wire, BranchKind, TransactionRequest, template::Name};
 use serde_json::Value as Json;
 
 use super::{Rules, Trace, retry, rules, sql_steps, within};
@@ -37,8 +37,8 @@ const DEADLINE_MS: u64 = 60_000;
 const INPUT_WITH_LIST_BYTES_MAX: usize = 512 * 1024;
 
 /// Whether a request needs a plan, because it has more than independent branches that prepare.
-pub(super) fn is_needed(request: &BeginTransaction) -> bool {
-    let BeginTransaction { open, deadline_ms, input, ask, branches, .. } = request;
+pub(super) fn is_needed(request: &TransactionRequest) -> bool {
+    let TransactionRequest { open, deadline_ms, input, ask, branches, .. } = request;
     let needs_plan = |branch: &wire::Branch| {
         // Without steps and input, there is nothing that the data of events could name.
         let outputs = || {
@@ -325,7 +325,7 @@ impl Rules {
     /// The terms of the whole plan.
     pub(super) fn terms(
         &self,
-        request: &BeginTransaction,
+        request: &TransactionRequest,
         timeout_ms: u64,
         trace: &Trace,
         now_ms: u64,
@@ -335,7 +335,7 @@ impl Rules {
                 "steps, deliveries, reservations and open transactions are decided by `log`";
             return Err(Problem::new(&codes::DECIDE_UNSUPPORTED, detail));
         }
-        let BeginTransaction { open, hold, .. } = *request;
+        let TransactionRequest { open, hold, .. } = *request;
         let waits = (open || hold).then_some(DEADLINE_MS);
         let deadline_ms = within("deadline_ms", request.deadline_ms, DEADLINE_MS_MAX)?.or(waits);
         Ok(Terms {
@@ -360,7 +360,7 @@ impl Rules {
         })
     }
 
-    fn ask(&self, ask: &wire::Ask, request: &BeginTransaction) -> Result<Box<Ask>, Problem> {
+    fn ask(&self, ask: &wire::Ask, request: &TransactionRequest) -> Result<Box<Ask>, Problem> {
         let wrong = |detail: &str| Err(Problem::new(&codes::BAD_ASK, detail));
         if !request.open {
             return wrong(
@@ -404,7 +404,7 @@ pub(super) fn check_asking(branches: &[wire::Branch]) -> Result<(), Problem> {
 }
 
 /// Checks the input, and returns it as JSON.
-fn input(request: &BeginTransaction) -> Result<String, Problem> {
+fn input(request: &TransactionRequest) -> Result<String, Problem> {
     let Some(input) = &request.input else { return Ok(String::new()) };
     let has_list = request.branches.iter().any(|branch| branch.for_each.is_some());
     let bytes_max = if has_list { INPUT_WITH_LIST_BYTES_MAX } else { OUTPUT_BYTES_MAX };

@@ -99,7 +99,7 @@ pub fn restart_of(known: &Known) -> Option<&RestartOf> {
 pub(crate) fn objections(
     known: &Known,
     live: &Live,
-    shown: &wire::Transaction,
+    shown: &wire::TransactionView,
     is_superseded: bool,
 ) -> Vec<Objection> {
     let (Some(plan), Some(_), Some(Decision::Abort(reason))) =

@@ -18,14 +18,12 @@ use crate::model::{attempts::CallKind, functions::is_in_workers};
 /// Most steps in one line of a list.
 const STEPS_MAX: usize = 4;
 
-pub(crate) fn of_transaction(known: &Known, live: &Live) -> wire::TransactionDetails {
+pub(crate) fn add_details(view: &mut wire::TransactionView, known: &Known, live: &Live) {
     let restart = known.plan.as_ref().and_then(|plan| plan.terms.restart.as_ref());
-    let mut details = wire::TransactionDetails::default();
-    details.labels.extend(known.labels().iter().cloned());
-    details.step_failures = failures(known, live);
-    details.restart_of = restart.map(|restart| restart.gid.clone());
-    details.restarted_as = known.next_try().map(|next| next.gid.clone());
-    details
+    view.labels.extend(known.labels().iter().cloned());
+    view.step_failures = failures(known, live);
+    view.restart_of = restart.map(|restart| restart.gid.clone());
+    view.restarted_as = known.next_try().map(|next| next.gid.clone());
 }
 
 /// The live state with which a run that is not in memory would go on. No effect leaves.

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     choreography::retried_runs::{Fate, NextStep, RetriedRuns},
-    sagas::Caused,
+    sagas::{Caused, Origin, Start},
 };
 
 /// The branch that publishes the message; `None` if the action is a saga.
@@ -157,23 +157,25 @@ impl Flows {
         let data = self.0.events.data_at(action.start_position).await.map_err(|it| it.line())?;
         let data = data.map_or(Ok(Value::Null), |data| exact(data.text()));
         let mut input = action.values(data.map_err(|why| format!("the start event: {why}"))?);
-        let (gid, wait, trace) = (Some(gid), Some(Wait::None), Trace::default());
         let begun = if let Some(saga) = &action.on_overdue.run {
-            let wanted = wire::RunSaga { gid, input: Some(input), wait, ..Default::default() };
-            let caused = Caused {
+            let mut request = wire::RunRequest::default();
+            request.gid = Some(gid);
+            request.input = Some(input);
+            request.wait = Some(Wait::None);
+            let origin = Origin::Message(Caused {
                 correlationid: Some(action.correlationid.clone()),
                 causationid: Some(action.causationid.clone()),
                 starter: TryStarter::Flow,
-                start: None,
-            };
-            let labels = handfast_wire::Labels::new();
-            self.0.sagas.run_caused(saga, wanted, &labels, &caused, &trace, &Unlimited).await
+            });
+            self.0.sagas.start(Start { origin, ..Start::new(saga, request) }, &Unlimited).await
         } else {
             input["causationid"] = action.causationid.as_str().into();
-            let (input, branches) = (Some(input), Vec::from_iter(delivery(&action.on_overdue)));
-            let wanted =
-                wire::BeginTransaction { gid, input, wait, branches, ..Default::default() };
-            self.0.transactions.begin(wanted, &trace, &Unlimited).await
+            let mut request = wire::TransactionRequest::default();
+            request.gid = Some(gid);
+            request.input = Some(input);
+            request.wait = Some(Wait::None);
+            request.branches.extend(delivery(&action.on_overdue));
+            self.0.transactions.unscoped().begin(request, &Trace::default(), &Unlimited).await
         };
         begun.map(drop).map_err(|problem| problem.line())
     }

@@ -7,7 +7,7 @@ use handfast_node_base::{
 };
 use handfast_node_coordinator::next_try::TryStarter::Subscription;
 use handfast_node_features::events::EVENTS;
-use handfast_wire::{self as wire, ReceiptStatus};
+use handfast_wire::{self as wire, AcknowledgementStatus};
 use serde_json::{Value, json};
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     choreography::retried_runs::{Fate, NextStep, RetriedRuns, RunFailure, fate},
-    sagas::{Caused, Definitions},
+    sagas::{Caused, Definitions, Origin, Start},
 };
 
 impl From<RunFailure> for NotHandled {
@@ -43,7 +43,7 @@ impl Subscriber {
         if is_given || runs.may_have_later_try().await? {
             runs.go_to_known((1..=TRIES_MAX).collect()).await?;
         }
-        let check = |run: &wire::Transaction, is_new: bool| {
+        let check = |run: &wire::TransactionView, is_new: bool| {
             // An event whose `metadata` is no object names no cause, but its id has the branch's.
             for branch in run.branches.iter().filter(|it| is_new && it.resource == EVENTS) {
                 self.groups.note_run(&branch.id, saga, &message.id);
@@ -86,24 +86,30 @@ impl Subscriber {
         input: &Value,
         message: &Message,
     ) -> Result<(), Problem> {
-        let (input, trace) = (Some(input.clone()), message.trace());
-        let wanted = wire::RunSaga { gid: Some(gid.into()), input, ..wire::RunSaga::default() };
+        let mut request = wire::RunRequest::default();
+        request.gid = Some(gid.into());
+        request.input = Some(input.clone());
         // A message without a correlation is the first of its matter.
         let correlationid = message.correlationid.clone().or_else(|| Some(message.id.clone()));
         let causationid = Some(message.id.clone());
-        let caused = Caused { correlationid, causationid, starter: Subscription, start: None };
-        let labels = handfast_wire::Labels::new();
+        let caused = Caused { correlationid, causationid, starter: Subscription };
+        let start = Start {
+            origin: Origin::Message(caused),
+            trace: message.trace(),
+            ..Start::new(saga, request)
+        };
         // The answer does not come while the run waits for a reply.
         let rests = async {
             let mut backoff = Backoff::new();
             loop {
                 backoff.wait().await;
-                if self.transactions.show(gid).await.is_ok_and(|run| !run.waiting.is_empty()) {
+                let shown = self.transactions.unscoped().show(gid, false).await;
+                if shown.is_ok_and(|run| !run.waiting.is_empty()) {
                     break;
                 }
             }
         };
-        let run = self.sagas.run_caused(saga, wanted, &labels, &caused, &trace, &Unlimited);
+        let run = self.sagas.start(start, &Unlimited);
         tokio::select! {
             run = run => match run {
                 // Another message was first, and is compared with this one.
@@ -126,12 +132,19 @@ impl Subscriber {
         loop {
             let gid = runs.gid();
             let signal = wire::SendSignal { name: name.into(), data: message.data.clone() };
-            let problem = match self.transactions.signal(&gid, signal, &by).await {
+            let problem = match self.transactions.unscoped().signal(&gid, signal, &by).await {
                 Ok(receipt) if receipt.differs => {
                     let why = format!("{gid} has had the signal `{name}` with other data");
                     return Err(NotHandled::Failed(why));
                 }
-                Ok(it) if it.status == ReceiptStatus::Repeated => return Ok(Handled::Repeated),
+                Ok(it)
+                    if matches!(
+                        it.status,
+                        AcknowledgementStatus::Repeated | AcknowledgementStatus::Ignored
+                    ) =>
+                {
+                    return Ok(Handled::Repeated);
+                }
                 Ok(_) => return Ok(Handled::Done),
                 Err(problem) => problem,
             };
@@ -154,7 +167,7 @@ impl Subscriber {
 }
 
 /// The version may differ: a message can come again after a new one was applied.
-fn is_run_of(run: &wire::Transaction, saga: &str, input: &Value, sagas: &Definitions) -> bool {
+fn is_run_of(run: &wire::TransactionView, saga: &str, input: &Value, sagas: &Definitions) -> bool {
     let Some((name, version)) = run.saga.as_ref().and_then(|it| it.split_once('@')) else {
         return false;
     };

@@ -2,30 +2,21 @@
 
 use std::time::Duration;
 
-use handfast_core::{
-    plan::RestartOf,
-    transaction::{Known, NextTry},
-};
+use handfast_core::transaction::{Known, NextTry};
 use handfast_node_base::{
-    platform::{
-        backoff::Backoff, cluster::node_calls::Call, context::Unlimited, retry_gids::without_try,
-        scope::Scope,
-    },
+    platform::{backoff::Backoff, cluster::node_calls::Call, context::Unlimited},
     problem::{Problem, codes},
 };
 use handfast_node_coordinator::{
-    Begin, HolderResponse, Rejected,
-    checks::Trace,
-    encode_response,
+    HolderResponse, Rejected, encode_response,
     next_try::restart::{Objection, marked_route, restart_of},
-    starts::keep_terms_of_try,
 };
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{input_of, saga_of};
-use crate::sagas::{Caused, Definitions, run::RunRequest};
+use crate::sagas::{Definitions, Origin, Start, start::AbortedRun};
 
 /// How long the first record of a try may take to reach the log.
 const STORED_WITHIN: Duration = Duration::from_secs(10);
@@ -81,10 +72,8 @@ impl Definitions {
 
     /// Returns when the log has the next try of `gid`.
     pub(super) async fn begin_try(&self, gid: &str, next: &NextTry) -> Result<(), Problem> {
-        // The operator's scope was checked before the restart was recorded.
-        let unscoped = self.within(&Scope::ALL);
         let call = BeginTry { restart_of: gid.into() };
-        let here = Box::pin(unscoped.begin_try_here(gid));
+        let here = Box::pin(self.begin_try_here(gid));
         let begun = self.transactions.coordinator().role().run_at_holder(&next.gid, call, here);
         let Err(mut problem) = begun.await else { return Ok(()) };
         if problem.wire().code == codes::OTHER_CONTENT.name {
@@ -96,12 +85,11 @@ impl Definitions {
 
     async fn begin_try_here(&self, gid: &str) -> Result<(), Problem> {
         self.transactions.check_active().await?;
-        self.refresh().await?;
         let api = self.transactions.coordinator().api();
         let known = api.stored_run(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
         let next = known.next_try().ok_or(Rejected::NoSuchTransaction)?;
-        let begin = Box::pin(self.next_begin(gid, &known, next)).await?;
-        Box::pin(api.check_and_begin(begin, &Trace::default())).await?;
+        // The operator's scope was checked before the restart was recorded.
+        Box::pin(self.start(Start::of_restart(gid, &known, next)?, &Unlimited)).await?;
         let end = Instant::now() + STORED_WITHIN;
         let mut backoff = Backoff::new();
         loop {
@@ -116,48 +104,22 @@ impl Definitions {
             }
         }
     }
+}
 
-    /// The checked request for the try that follows the run `gid`.
-    pub(super) async fn next_begin(
-        &self,
-        gid: &str,
-        known: &Known,
-        next: &NextTry,
-    ) -> Result<Begin, Problem> {
-        let request = RunRequest {
-            definitions: &self.clone().with_marked_route(marked_route(known)),
-            name: saga_of(known)?.0,
-            caused: &Caused::default(),
-            labels: None,
-            restarted_fingerprint: None,
-            trace: &Trace::default(),
-            permit: &Unlimited,
-        };
-        let input = input_of(known)?;
-        let unchanged_input = input.to_string();
-        let wanted = wire::RunSaga {
-            gid: Some(next.gid.clone()),
-            input: Some(input),
-            version: Some(next.version),
-            wait: Some(wire::Wait::None),
-            ack: None,
-        };
-        let mut begin = request.checked(wanted, false).await?;
-        begin.fingerprint = format!("restart of {gid}");
-        let first_gid = restart_of(known).map_or(without_try(gid), |it| &it.first_gid).into();
-        let no_plan = || Problem::new(&codes::BUG_HERE, "the run of a saga has no plan");
-        let terms = begin.terms.as_mut().ok_or_else(no_plan)?;
-        terms.restart = Some(Box::new(RestartOf { gid: gid.into(), first_gid }));
-        // Reading and writing the input again could change the last digit of a long fraction.
-        if let Some(plan) = &known.plan
-            && terms.input == unchanged_input
-        {
-            terms.input.clone_from(&plan.terms.input);
-        }
-        terms.labels = known.labels().to_vec();
-        keep_terms_of_try(&mut begin, known);
-        self.transactions.within(&self.scope).fix_new_starts(&mut begin, 0).await?;
-        Ok(begin)
+impl Start {
+    /// The start of the try that follows the aborted run `gid`.
+    pub(super) fn of_restart(gid: &str, known: &Known, next: &NextTry) -> Result<Self, Problem> {
+        let mut request = wire::RunRequest::default();
+        request.gid = Some(next.gid.clone());
+        request.input = Some(input_of(known)?);
+        request.version = Some(next.version);
+        request.wait = Some(wire::Wait::None);
+        let aborted = AbortedRun { gid: gid.into(), known: known.clone() };
+        Ok(Self {
+            origin: Origin::Restart(Box::new(aborted)),
+            marked_route: marked_route(known),
+            ..Self::new(saga_of(known)?.0, request)
+        })
     }
 }
 

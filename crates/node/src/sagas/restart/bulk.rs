@@ -21,8 +21,7 @@ impl Definitions {
     #[doc(hidden)]
     pub async fn restart_all(
         &self,
-        wanted: wire::BulkRestart,
-        selection: wire::Selection,
+        wanted: wire::BulkRestartRequest,
         by: &str,
     ) -> Result<wire::BulkRestarted, Problem> {
         self.transactions.check_active().await?;
@@ -47,8 +46,8 @@ impl Definitions {
             is_bulk: true,
             again: wanted.again,
         };
-        let transactions = self.transactions.within(&self.scope);
-        let page = transactions.list_aborted(wanted.filter, selection).await?;
+        let transactions = self.transactions.api_within(&self.scope);
+        let page = transactions.list_aborted(wanted.filter).await?;
         let mut all = wire::BulkRestarted::default();
         all.done.dry_run = command.dry_run;
         all.done.next = page.next;

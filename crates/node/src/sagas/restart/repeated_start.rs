@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 use tokio::time::{Instant, sleep};
 
 use super::{input_of, saga_of};
-use crate::sagas::run::RunRequest;
+use crate::sagas::start::HeldStart;
 
 /// The longest pause between two looks at the newest try.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
@@ -26,7 +26,7 @@ pub(crate) struct WantedResponse {
 }
 
 impl WantedResponse {
-    pub(crate) fn of(wanted: &wire::RunSaga) -> Self {
+    pub(crate) fn of(wanted: &wire::RunRequest) -> Self {
         Self {
             waits: wanted.wait != Some(wire::Wait::None),
             is_after_apply: wanted.ack == Some(wire::AckWhen::Applied),
@@ -34,24 +34,25 @@ impl WantedResponse {
     }
 }
 
-impl RunRequest<'_> {
+impl HeldStart<'_> {
     /// The response to a start whose gid has a later try from a restart; `None` if it has none.
     /// Such a start begins nothing, because the log may forget its gid at any moment.
     pub(crate) async fn repeat_of_restarted(
         &self,
-        wanted: &wire::RunSaga,
-    ) -> Result<Option<wire::Transaction>, Problem> {
+        wanted: &wire::RunRequest,
+    ) -> Result<Option<wire::TransactionView>, Problem> {
         let api = self.definitions.transactions.coordinator().api();
         let is_valid = |gid: &&str| handfast_core::id::check_name(gid).is_ok();
         let Some(gid) = wanted.gid.as_deref().filter(is_valid) else { return Ok(None) };
         let Some(later) = api.later_restart(gid).await? else { return Ok(None) };
         if let Some(first) = api.stored_run(gid).await? {
-            let request = RunRequest { restarted_fingerprint: Some(&first.fingerprint), ..*self };
-            return Box::pin(request.run_or_repeat(wanted.clone())).await.map(Some);
+            let mut repeat = *self;
+            repeat.restarted_fingerprint = Some(&first.fingerprint);
+            return Box::pin(repeat.begin_or_repeat(wanted.clone())).await.map(Some);
         }
         let stored = input_of(&later.known)?;
         let resources = later.known.branches.iter().map(|branch| branch.resource.as_str());
-        let is_same = saga_of(&later.known)?.0 == self.name
+        let is_same = saga_of(&later.known)?.0 == self.start.saga
             && self.definitions.scope.has_transaction(gid, later.known.saga(), resources)
             && wanted.input.as_ref().is_none_or(|sent| is_part_of(sent, &stored));
         self.follow_if(is_same, gid, WantedResponse::of(wanted)).await.map(Some)
@@ -63,7 +64,7 @@ impl RunRequest<'_> {
         is_same: bool,
         gid: &str,
         response: WantedResponse,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         if !is_same {
             return Err(Problem::from(Rejected::OtherContent).differs(vec!["content".into()]));
         }
@@ -73,9 +74,9 @@ impl RunRequest<'_> {
     /// An abort is the response only if the run has not been restarted.
     pub(crate) async fn unless_restarted(
         &self,
-        aborted: wire::Transaction,
+        aborted: wire::TransactionView,
         response: WantedResponse,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         let gid = &aborted.gid;
         let api = self.definitions.transactions.coordinator().api();
         let newest = api.newest_try(gid).await.map_err(|it| self.unknown(gid, it.into()))?;
@@ -97,7 +98,7 @@ impl RunRequest<'_> {
         &self,
         requested: &str,
         response: WantedResponse,
-    ) -> Result<wire::Transaction, Problem> {
+    ) -> Result<wire::TransactionView, Problem> {
         let transactions = &self.definitions.transactions;
         let api = transactions.coordinator().api();
         let wait_ms = if response.waits { transactions.rules().limits.wait_ms_max } else { 0 };
@@ -105,7 +106,7 @@ impl RunRequest<'_> {
         let mut backoff = Backoff::new();
         let mut gid = requested.to_owned();
         loop {
-            let scoped = transactions.within(&self.definitions.scope);
+            let scoped = transactions.api_within(&self.definitions.scope);
             let shown = Box::pin(scoped.show_at_holder(&gid)).await;
             // This follows the look, so that an abort is not reported after its restart.
             let newest = api.newest_try(&gid).await?.ok_or(Rejected::NoSuchTransaction)?;

@@ -1,28 +1,36 @@
 //! Lets the owner of a spread cluster run a saga: the holder of the gid does it.
 
 use handfast_node_base::{
-    platform::{cluster::node_calls::Call, context::Unlimited, scope::Scope},
+    platform::{
+        cluster::node_calls::{Call, To},
+        context::Unlimited,
+        scope::Scope,
+    },
     problem::Problem,
 };
 use handfast_node_coordinator::{HolderResponse, checks::Trace, encode_response};
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use super::{Caused, Definitions};
+use super::{Origin, Start};
+use crate::sagas::{Caused, Definitions};
 
 /// Runs a saga. It is not sent again by itself: a refusal of the second call would hide that the
 /// first may have begun the run.
+///
+/// Nodes of 0.5.0 send and read these fields, so they are not simply a [`Start`].
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RunSaga {
-    pub(super) name: String,
-    pub(super) wanted: wire::RunSaga,
-    pub(super) caused: Caused,
-    pub(super) trace: Trace,
-    pub(super) scope: Scope,
+    name: String,
+    wanted: wire::RunRequest,
+    caused: Caused,
+    trace: Trace,
+    scope: Scope,
     #[serde(default)]
-    pub(super) marked_route: Option<String>,
+    marked_route: Option<String>,
+    /// Those of `wanted`, in which a node of 0.5.0 would refuse them.
     #[serde(default, skip_serializing_if = "wire::Labels::is_empty")]
-    pub(super) labels: wire::Labels,
+    labels: wire::Labels,
 }
 
 impl Call for RunSaga {
@@ -32,10 +40,23 @@ impl Call for RunSaga {
 }
 
 impl RunSaga {
+    /// The call that brings the start of a request or a message to the holder of its gid.
+    pub(super) fn to_holder(start: Start) -> (To, Self) {
+        let Start { saga: name, request: mut wanted, origin, trace, scope, marked_route } = start;
+        let holder = To::holder_of(wanted.gid.get_or_insert_with(|| scope.new_gid()));
+        let labels = std::mem::take(&mut wanted.labels);
+        let caused = if let Origin::Message(caused) = origin { caused } else { Caused::default() };
+        (holder, Self { name, wanted, caused, trace, scope, marked_route, labels })
+    }
+
     /// Carries it out at a share.
     pub(crate) async fn at(self, sagas: &Definitions) -> Result<HolderResponse, Problem> {
-        let Self { name, wanted, caused, trace, scope, marked_route, labels } = self;
-        let sagas = sagas.within(&scope).with_marked_route(marked_route);
-        encode_response(sagas.run_caused(&name, wanted, &labels, &caused, &trace, &Unlimited).await)
+        let Self { name: saga, wanted: mut request, caused, trace, scope, marked_route, labels } =
+            self;
+        request.labels = labels;
+        let origin =
+            if caused.causationid.is_some() { Origin::Message(caused) } else { Origin::Request };
+        let start = Start { saga, request, origin, trace, scope, marked_route };
+        encode_response(sagas.start(start, &Unlimited).await)
     }
 }

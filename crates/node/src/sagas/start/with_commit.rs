@@ -18,7 +18,8 @@ use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{Caused, Definitions, run::RunRequest};
+use super::{Origin, Start};
+use crate::sagas::Definitions;
 
 /// How long the first record of a run may take to reach the log.
 const STORED_WITHIN: Duration = Duration::from_secs(10);
@@ -39,7 +40,7 @@ impl Call for StartRun {
 impl StartRun {
     /// Carries it out at a share.
     pub(crate) async fn at(self, definitions: &Definitions) -> Result<HolderResponse, Problem> {
-        encode_response(Box::pin(definitions.start_here(&self.start, &self.trace)).await)
+        encode_response(Box::pin(definitions.start_durably(&self.start, &self.trace)).await)
     }
 }
 
@@ -53,7 +54,7 @@ impl SagaStarter for Definitions {
     ) -> BoxFuture<'a, Result<StartTerms, Problem>> {
         Box::pin(async move {
             self.refresh().await?;
-            let last = self.sagas.get(saga, None).map(|last| last.saga.definition.version);
+            let last = self.sagas.version(saga, None).map(|last| last.saga.definition.version);
             let is_older = version.is_some() && version != last;
             let version = self.within(scope).find(saga, version)?.saga.definition.version;
             Ok(StartTerms { version, is_older, depth, scope: scope.clone() })
@@ -62,24 +63,21 @@ impl SagaStarter for Definitions {
 
     fn check(&self, start: SagaStart) -> BoxFuture<'_, Result<Begin, Problem>> {
         Box::pin(async move {
-            let definitions = self.for_start(&start).await?;
-            let caused = Caused::default();
-            let trace = Trace::default();
-            let version = Some(start.terms.version);
+            let SagaStart { saga, gid, terms, .. } = &start;
+            terms.scope.check_name("gid", gid)?;
+            self.refresh().await?;
             // The next check would look for the run of a missing saga, which another node may hold.
-            definitions.find(&start.saga, version)?;
-            let wanted = wire::RunSaga { version, ..wanted_run(&start)? };
-            let request = request(&definitions, &start, &caused, &trace);
-            let run = request.checked(wanted, start.terms.is_older).await?;
-            self.transactions.coordinator().api().check_before_begin(run.clone()).await?;
-            Ok(run)
+            self.within(&terms.scope).find(saga, Some(terms.version))?;
+            let mut checked = Start::of_commit(&start, Trace::default())?;
+            checked.request.version = Some(terms.version);
+            self.check_start(checked).await
         })
     }
 
     fn start(&self, start: SagaStart, trace: Trace) -> BoxFuture<'_, Result<(), Problem>> {
         Box::pin(async move {
             let call = StartRun { start: start.clone(), trace: trace.clone() };
-            let here = Box::pin(self.start_here(&start, &trace));
+            let here = Box::pin(self.start_durably(&start, &trace));
             self.transactions.coordinator().role().run_at_holder(&start.gid, call, here).await
         })
     }
@@ -98,19 +96,9 @@ impl Definitions {
         });
     }
 
-    /// These sagas, as the caller that has added the start sees them.
-    async fn for_start(&self, start: &SagaStart) -> Result<Self, Problem> {
-        start.terms.scope.check_name("gid", &start.gid)?;
-        self.refresh().await?;
-        Ok(self.within(&start.terms.scope).with_marked_route(start.marked_route.clone()))
-    }
-
-    async fn start_here(&self, start: &SagaStart, trace: &Trace) -> Result<(), Problem> {
-        self.transactions.check_active().await?;
-        let definitions = self.for_start(start).await?;
-        let caused = Caused { start: Some(start.terms.clone()), ..Caused::default() };
-        let request = request(&definitions, start, &caused, trace);
-        let run = Box::pin(request.run(wanted_run(start)?)).await?;
+    /// Returns when the run is in the log, because only then may its delivery count as done.
+    async fn start_durably(&self, start: &SagaStart, trace: &Trace) -> Result<(), Problem> {
+        let run = Box::pin(self.start(Start::of_commit(start, trace.clone())?, &Unlimited)).await?;
         // Without either, the gid's machine has not compared the request with its own content.
         let is_taken = !run.branches.is_empty() || run.outcome != wire::Outcome::Unknown;
         if !is_taken || !self.is_stored_in_time(start).await.unwrap_or(false) {
@@ -139,31 +127,24 @@ impl Definitions {
     }
 }
 
-fn request<'a>(
-    definitions: &'a Definitions,
-    start: &'a SagaStart,
-    caused: &'a Caused,
-    trace: &'a Trace,
-) -> RunRequest<'a> {
-    RunRequest {
-        definitions,
-        name: &start.saga,
-        caused,
-        labels: Some(&start.labels),
-        restarted_fingerprint: None,
-        trace,
-        permit: &Unlimited,
+impl Start {
+    /// The start that a transaction delivers, with the rights of the caller that has added it.
+    fn of_commit(start: &SagaStart, trace: Trace) -> Result<Self, Problem> {
+        let mut request = wire::RunRequest::default();
+        request.gid = Some(start.gid.clone());
+        request.input = start.input.as_deref().map(exact_input).transpose()?;
+        request.version = start.version;
+        request.labels.clone_from(&start.labels);
+        request.wait = Some(wire::Wait::None);
+        Ok(Self {
+            saga: start.saga.clone(),
+            request,
+            origin: Origin::Commit(start.terms.clone()),
+            trace,
+            scope: start.terms.scope.clone(),
+            marked_route: start.marked_route.clone(),
+        })
     }
-}
-
-fn wanted_run(start: &SagaStart) -> Result<wire::RunSaga, Problem> {
-    Ok(wire::RunSaga {
-        gid: Some(start.gid.clone()),
-        input: start.input.as_deref().map(exact_input).transpose()?,
-        version: start.version,
-        wait: Some(wire::Wait::None),
-        ack: None,
-    })
 }
 
 /// An output can have a number with more digits than an input holds.

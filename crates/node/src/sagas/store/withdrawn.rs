@@ -7,12 +7,12 @@ use std::{
 
 use handfast_log::LogError;
 
-use super::{NotKept, Sagas, StoredSaga, Versions, document_name, io_error};
+use super::{NotKept, Sagas, StoredVersion, Versions, document_name, io_error};
 
 /// The end of that document's name.
 pub(super) const SUFFIX: &str = ".withdrawn.json";
 
-impl StoredSaga {
+impl StoredVersion {
     pub(crate) fn is_withdrawn(&self) -> bool {
         self.is_withdrawn.load(Ordering::Acquire)
     }
@@ -32,7 +32,7 @@ impl Sagas {
     }
 
     /// Withdraws a version durably. Blocks.
-    pub(crate) fn withdraw(&self, saga: &StoredSaga) -> Result<(), NotKept> {
+    pub(in crate::sagas) fn withdraw(&self, saga: &StoredVersion) -> Result<(), NotKept> {
         let _adding = self.adding.lock();
         self.documents.put(&saga.withdrawal_name(), b"{}").map_err(io_error)?;
         saga.set_withdrawn(true);
@@ -40,7 +40,7 @@ impl Sagas {
     }
 
     /// Brings a version back if it is withdrawn. The caller holds `adding`. Blocks.
-    pub(super) fn end_withdrawal(&self, saga: &StoredSaga) -> Result<(), NotKept> {
+    pub(super) fn end_withdrawal(&self, saga: &StoredVersion) -> Result<(), NotKept> {
         if saga.is_withdrawn() {
             self.documents.remove(&saga.withdrawal_name()).map_err(io_error)?;
             saga.set_withdrawn(false);
@@ -63,7 +63,7 @@ impl Sagas {
     }
 
     /// Removes the documents of a deleted version. Blocks.
-    pub(super) fn remove_documents(&self, saga: &StoredSaga) -> Result<(), LogError> {
+    pub(super) fn remove_documents(&self, saga: &StoredVersion) -> Result<(), LogError> {
         self.documents.remove(&document_name(&saga.saga))?;
         if saga.is_withdrawn() {
             self.documents.remove(&saga.withdrawal_name())?;

@@ -5,7 +5,7 @@ use handfast_client::wire::{
     header::{self, BadCall},
     join::{JOIN, OWNER},
 };
-use handfast_node::coordinator::{Joined, Scoped};
+use handfast_node::coordinator::{Joined, ScopedApi};
 
 use super::aborted;
 use crate::http::{Problem, auth::Caller, body, codes};
@@ -26,7 +26,7 @@ pub(super) struct Headers {
 
 /// The transaction as the request's ticket may use it; `None` if the request has no ticket.
 pub(super) async fn joined<'a>(
-    transactions: Scoped<'a>,
+    transactions: ScopedApi<'a>,
     gid: &str,
     headers: &HeaderMap,
 ) -> Result<Option<Joined<'a>>, Problem> {
@@ -51,5 +51,5 @@ pub(super) async fn tell(
         let detail = "the only command that a ticket allows is a plain `:abort`";
         return Err(Problem::new(&codes::NOT_OWNER, detail));
     }
-    Ok(aborted(joined.abort(body::json_or_empty(request).await?, &by.0).await?))
+    Ok(aborted(joined.abort(body::json_or_empty(request).await?, &by.0).await?.into()))
 }

@@ -48,7 +48,7 @@ pub(super) async fn restart(
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions:restart", tag = "transactions",
     params(How),
-    request_body = wire::BulkRestart,
+    request_body = wire::BulkRestartRequest,
     responses((status = 200, description = "The result for each run.", body = wire::BulkRestarted))
 ))]
 pub(super) async fn restart_many(
@@ -58,7 +58,7 @@ pub(super) async fn restart_many(
     QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Json<wire::BulkRestarted>, Problem> {
-    let (mut wanted, selection) = body::json_with_selection::<wire::BulkRestart>(request).await?;
+    let mut wanted: wire::BulkRestartRequest = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Json(api.sagas().within(&scope).restart_all(wanted, selection, &by.0).await?))
+    Ok(Json(api.sagas().within(&scope).restart_all(wanted, &by.0).await?))
 }

@@ -2,9 +2,7 @@
 
 use std::fmt::Write as _;
 
-use handfast_client::wire::{
-    BranchState, Labels, State, StepFailure, Transaction, TransactionDetails,
-};
+use handfast_client::wire::{BranchState, Labels, State, StepFailure, TransactionView};
 
 use super::functions::stack_lines;
 use crate::output::{clean, utc};
@@ -30,27 +28,27 @@ pub fn times(count: u32) -> String {
 }
 
 /// The labels, and the tries before and after this one.
-pub fn lines(details: &TransactionDetails) -> String {
+pub fn lines(t: &TransactionView) -> String {
     let mut text = String::new();
-    if let Some(next) = &details.restarted_as {
+    if let Some(next) = &t.restarted_as {
         let _ = writeln!(text, "  It was RESTARTED as {next}: see `handfast tx show {next}`.");
     }
-    if let Some(earlier) = &details.restart_of {
+    if let Some(earlier) = &t.restart_of {
         let _ = writeln!(text, "  It is the restart of {earlier}.");
     }
-    if !details.labels.is_empty() {
-        let _ = writeln!(text, "  Labels: {}", labels_text(&details.labels));
+    if !t.labels.is_empty() {
+        let _ = writeln!(text, "  Labels: {}", labels_text(&t.labels));
     }
     text
 }
 
-pub fn restart_hint(t: &Transaction, details: &TransactionDetails) -> Option<String> {
-    let applies = t.state == State::Aborted && t.saga.is_some() && details.restarted_as.is_none();
+pub fn restart_hint(t: &TransactionView) -> Option<String> {
+    let applies = t.state == State::Aborted && t.saga.is_some() && t.restarted_as.is_none();
     applies.then(|| format!("  To run it again: `handfast tx restart {} --reason …`.\n", t.gid))
 }
 
 /// The last failure of each call. A stack that is in `elsewhere` is not repeated.
-pub fn failures(t: &Transaction, failures: &[StepFailure], elsewhere: &str) -> String {
+pub fn failures(t: &TransactionView, failures: &[StepFailure], elsewhere: &str) -> String {
     let mut text = String::new();
     for failure in failures {
         let worker = failure.worker.as_ref().map(|name| format!(", on the worker {}", clean(name)));
@@ -82,7 +80,7 @@ fn subject(StepFailure { branch, verb, function, .. }: &StepFailure) -> String {
     }
 }
 
-fn present_state(t: &Transaction, failure: &StepFailure) -> &'static str {
+fn present_state(t: &TransactionView, failure: &StepFailure) -> &'static str {
     match t.branches.iter().find(|b| b.name == failure.branch) {
         _ if !failure.is_current => "",
         Some(b) if b.is_paused() => " is paused. It",

@@ -3,7 +3,8 @@
 use std::fmt::Write as _;
 
 use handfast_client::wire::{
-    BranchKind, BranchState, BranchView, CallView, Decide, State, StepFailure, Transaction, When,
+    BranchKind, BranchState, BranchView, CallView, Decide, State, StepFailure, TransactionView,
+    When,
 };
 
 use super::{
@@ -16,7 +17,7 @@ use crate::{
     output::relative,
 };
 
-pub fn lines(t: &Transaction, failures: &[StepFailure], now_ms: u64) -> String {
+pub fn lines(t: &TransactionView, failures: &[StepFailure], now_ms: u64) -> String {
     let warning =
         |b: &BranchView| Some(format!("  Warning: {}: {}\n", b.name, b.warning.as_ref()?));
     let mut text: String = t.branches.iter().filter_map(warning).collect();
@@ -43,7 +44,7 @@ pub fn lines(t: &Transaction, failures: &[StepFailure], now_ms: u64) -> String {
     text
 }
 
-fn whole(t: &Transaction) -> Option<String> {
+fn whole(t: &TransactionView) -> Option<String> {
     let gid = &t.gid;
     match t.state {
         State::Preparing => Some("it is aborted if votes are missing at its timeout.".into()),
@@ -75,7 +76,7 @@ fn whole(t: &Transaction) -> Option<String> {
 }
 
 /// What happens if no command comes in time.
-fn in_time(t: &Transaction, now_ms: u64) -> Option<String> {
+fn in_time(t: &TransactionView, now_ms: u64) -> Option<String> {
     if let Some(asking) = &t.asking {
         let answer = asking.last_answer.as_ref();
         let answer = answer.map(|said| format!("; its last answer: {}", clean(said)));
@@ -96,7 +97,7 @@ fn in_time(t: &Transaction, now_ms: u64) -> Option<String> {
 }
 
 /// What a branch does next by itself.
-fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
+fn by_itself(t: &TransactionView, b: &BranchView, now_ms: u64) -> Option<String> {
     let BranchView { name, resource, .. } = b;
     if b.wait || b.waiting.is_some() {
         return waits::next(&t.gid, b, now_ms);
@@ -147,7 +148,7 @@ fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
 }
 
 /// The branches that have not started.
-fn later(t: &Transaction) -> Option<String> {
+fn later(t: &TransactionView) -> Option<String> {
     let is_for_this_end = |b: &&BranchView| b.when != Some(When::Aborted) || t.reason.is_some();
     let mut waiting: Vec<_> = waiting(t).filter(is_for_this_end).collect();
     // A delivery that waits for its databases has a line of its own.
@@ -174,7 +175,7 @@ fn later(t: &Transaction) -> Option<String> {
 }
 
 /// Whether the step is known to be done, and not only possibly done.
-fn is_known_done(t: &Transaction, b: &BranchView) -> bool {
+fn is_known_done(t: &TransactionView, b: &BranchView) -> bool {
     was(t, b, "done") || was(t, b, "declared done")
 }
 
@@ -234,7 +235,7 @@ fn new_calls(is_decided: bool) -> (&'static str, &'static str) {
     }
 }
 
-fn may_retry_help(t: &Transaction, b: &BranchView) -> bool {
+fn may_retry_help(t: &TransactionView, b: &BranchView) -> bool {
     // The shards and acceptors that decide have forgotten it, so no retry gets another answer.
     let is_forgotten = t.state == State::Deciding && t.decide != Decide::Log;
     not_called(b).is_none() && !is_forgotten && !b.wait
@@ -248,7 +249,7 @@ fn when_to_retry(b: &BranchView) -> String {
 }
 
 /// A stuck branch, and the commands that apply, ready to copy.
-fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
+fn stuck_branch(t: &TransactionView, b: &BranchView, now_ms: u64) -> String {
     let (gid, BranchView { name, id, .. }) = (&t.gid, b);
     let is_decided = !matches!(t.state, State::Running | State::Preparing | State::Held);
     let resolve = |seen: &str| format!("resolve {gid} {name} {seen} --reason '…'");
@@ -310,7 +311,7 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
 
 /// What an operator can declare about the items of a branch, each with its flags.
 fn ends_of_items(
-    t: &Transaction,
+    t: &TransactionView,
     b: &BranchView,
     is_decided: bool,
 ) -> [(&'static str, &'static str); 2] {

@@ -1,0 +1,161 @@
+//! Starts a run of a saga. Every start is one [`Start`], and enters at [`Definitions::start`],
+//! whoever asks for it: a request, a commit, a message or a restart.
+//!
+//! A start makes these stops, and only the last one changes anything:
+//!
+//! | stop | job |
+//! |---|---|
+//! | [`Definitions::start`] | brings the start to the node that holds its gid |
+//! | [`HeldStart::respond`] | gives a start whose run was restarted the newest try |
+//! | [`HeldStart::begin_or_repeat`] | chooses the version: today's, or that of the repeated run |
+//! | [`HeldStart::plan`] | checks the input, and turns the definition into a transaction |
+//! | the coordinator's `check_and_begin` | refuses what the node cannot take now, and hands the rest to the machine |
+
+mod forward;
+mod plan;
+mod version;
+mod with_commit;
+
+use handfast_core::transaction::Known;
+use handfast_node_base::{
+    platform::{
+        context::{Permit, Unlimited},
+        scope::Scope,
+    },
+    problem::Problem,
+};
+use handfast_node_coordinator::{Begin, checks::Trace, starts::StartTerms};
+use handfast_wire as wire;
+
+pub(crate) use self::{forward::RunSaga, with_commit::StartRun};
+use super::{Caused, Definitions, restart::WantedResponse};
+
+/// Everything that a start of a run says.
+pub struct Start {
+    /// The name of the saga.
+    pub(crate) saga: String,
+    /// The gid, input, version and labels, and when the caller wants its response.
+    pub(crate) request: wire::RunRequest,
+    pub(crate) origin: Origin,
+    /// The caller's trace, in which the run's spans are. By default the run begins its own.
+    pub trace: Trace,
+    /// The rights of the caller's token. By default it may do everything.
+    pub scope: Scope,
+    /// The prefix of the route whose responses the caller's SDK marks. By default there is none.
+    pub marked_route: Option<String>,
+}
+
+/// Who asks for a start. That is no part of the fingerprint, so a repeat finds the run whoever
+/// sends it.
+pub(crate) enum Origin {
+    /// An application or an operator, through the API.
+    Request,
+    /// A subscription or a flow, which begins further tries itself.
+    Message(Caused),
+    /// A transaction that has committed. It has fixed the version before.
+    Commit(StartTerms),
+    /// An operator's restart of an aborted run.
+    Restart(Box<AbortedRun>),
+}
+
+/// The run whose next try a restart begins.
+pub(crate) struct AbortedRun {
+    pub(super) gid: String,
+    pub(super) known: Known,
+}
+
+impl Start {
+    /// A start that is asked for through the API.
+    pub fn new(saga: &str, request: wire::RunRequest) -> Self {
+        Self {
+            saga: saga.into(),
+            request,
+            origin: Origin::Request,
+            trace: Trace::default(),
+            scope: Scope::ALL,
+            marked_route: None,
+        }
+    }
+}
+
+/// A start at the node that holds its gid. Its request is passed separately, because a stop may try
+/// it with several versions.
+#[derive(Clone, Copy)]
+pub(super) struct HeldStart<'a> {
+    /// The sagas, within the start's scope.
+    pub(super) definitions: &'a Definitions,
+    pub(super) start: &'a Start,
+    /// That of the gid's run, if a later try is a restart. The request can only repeat it.
+    pub(super) restarted_fingerprint: Option<&'a str>,
+    permit: &'a dyn Permit,
+}
+
+impl Definitions {
+    /// Begins a run, or finds the run that the start repeats.
+    ///
+    /// # Errors
+    /// Nothing has happened, unless the code is `unknown`.
+    #[doc(hidden)]
+    pub async fn start(
+        &self,
+        start: Start,
+        permit: &dyn Permit,
+    ) -> Result<wire::TransactionView, Problem> {
+        self.transactions.check_active().await?;
+        let definitions = &self.within(&start.scope);
+        let here = async |mut start: Start| {
+            let request = std::mem::take(&mut start.request);
+            definitions.scope.check_saga("name", &start.saga)?;
+            request.gid.iter().try_for_each(|gid| definitions.scope.check_name("gid", gid))?;
+            definitions.refresh().await?;
+            HeldStart::new(definitions, &start, permit).respond(request).await
+        };
+        // These two have gone to the holder already, to read its log.
+        if matches!(start.origin, Origin::Commit(_) | Origin::Restart(_)) {
+            return Box::pin(here(start)).await;
+        }
+        let role = self.transactions.coordinator().role();
+        definitions.scope.hidden(role.run_or_forward(start, RunSaga::to_holder, here).await)
+    }
+
+    /// Makes the checks of [`Definitions::start`] at this node, and begins nothing. Returns the
+    /// transaction that would begin.
+    pub(super) async fn check_start(&self, mut start: Start) -> Result<Begin, Problem> {
+        let definitions = &self.within(&start.scope);
+        let request = std::mem::take(&mut start.request);
+        let is_older = matches!(&start.origin, Origin::Commit(terms) if terms.is_older);
+        let begin = HeldStart::new(definitions, &start, &Unlimited).plan(request, is_older).await?;
+        self.transactions.coordinator().api().check_before_begin(begin.clone()).await?;
+        Ok(begin)
+    }
+}
+
+impl<'a> HeldStart<'a> {
+    fn new(definitions: &'a Definitions, start: &'a Start, permit: &'a dyn Permit) -> Self {
+        Self { definitions, start, restarted_fingerprint: None, permit }
+    }
+
+    /// The caller's response: the run, or its newest try if an operator has restarted it.
+    async fn respond(&self, request: wire::RunRequest) -> Result<wire::TransactionView, Problem> {
+        let Self { definitions, start, .. } = *self;
+        let follows_restarts =
+            request.gid.is_some() && matches!(start.origin, Origin::Request | Origin::Commit(_));
+        // Boxed, because every start holds this future, and few come there.
+        if follows_restarts
+            && definitions.sagas.has_restarts(&start.saga)
+            && let Some(newest) = Box::pin(self.repeat_of_restarted(&request)).await?
+        {
+            return Ok(newest);
+        }
+        let response = WantedResponse::of(&request);
+        let run = self.begin_or_repeat(request).await?;
+        if follows_restarts && run.outcome == wire::Outcome::Aborted {
+            // The saga's first restart may have come while this request has waited.
+            definitions.refresh().await.map_err(|problem| self.unknown(&run.gid, problem))?;
+            if definitions.sagas.has_restarts(&start.saga) {
+                return Box::pin(self.unless_restarted(run, response)).await;
+            }
+        }
+        Ok(run)
+    }
+}

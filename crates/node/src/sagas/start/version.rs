@@ -1,0 +1,107 @@
+//! Chooses the version of a start, and begins its run.
+//!
+//! A request is first tried with the version that it means today, so that a new run costs no
+//! lookup. If that is refused and the gid has a run, it is tried with the version of that run.
+
+use std::time::Duration;
+
+use handfast_node_base::problem::Problem;
+use handfast_wire as wire;
+
+use super::{HeldStart, Origin, plan::OLDER_VERSION};
+use crate::sagas::restart::WantedResponse;
+
+/// The longest wait of a delivered start for locks. It is retried, and others need its place.
+const START_LOCK_WAIT: Duration = Duration::from_secs(1);
+
+/// A version as a request means it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct ChosenVersion {
+    /// `None` if the saga is not stored.
+    number: Option<u32>,
+    /// Whether the request has asked for another version than the last one.
+    is_older: bool,
+}
+
+impl HeldStart<'_> {
+    /// Begins the run, or finds the run that the request repeats, in whichever version that is.
+    pub(in crate::sagas) async fn begin_or_repeat(
+        &self,
+        mut request: wire::RunRequest,
+    ) -> Result<wire::TransactionView, Problem> {
+        let sagas = &self.definitions.sagas;
+        let name = &self.start.saga;
+        let versions = sagas.line(name).map(|line| line.versions).unwrap_or_default();
+        let last = versions.last().copied();
+        let chosen = match &self.start.origin {
+            Origin::Restart(_) => return Box::pin(self.begin_version(request, false)).await,
+            Origin::Commit(terms) => {
+                ChosenVersion { number: Some(terms.version), is_older: terms.is_older }
+            }
+            Origin::Request | Origin::Message(_) => {
+                let number = request.version.or(last);
+                ChosenVersion { number, is_older: number != last }
+            }
+        };
+        let has_changed = versions.len() > 1
+            || sagas.highest_deleted(name).is_some()
+            || sagas.has_withdrawn(name);
+        let repeat = (has_changed && request.gid.is_some()).then(|| request.clone());
+        let gid = request.gid.clone();
+        if matches!(self.start.origin, Origin::Commit(_)) {
+            request.version = chosen.number;
+        }
+        let mut refusal = match self.begin_version(request, chosen.is_older).await {
+            Err(refusal) if refusal.wire().status < 500 => refusal,
+            result => return result,
+        };
+        if let Some(mut repeat) = repeat
+            && let Some(first) = self.first_version(&repeat).await?.filter(|first| *first != chosen)
+        {
+            repeat.version = first.number;
+            refusal = match Box::pin(self.begin_version(repeat, first.is_older)).await {
+                Err(refusal) => refusal,
+                begun => return begun,
+            };
+        }
+        let api = self.definitions.transactions.coordinator().api();
+        Err(Box::pin(api.explain_refused_values(gid.as_deref(), refusal)).await)
+    }
+
+    /// The version of the run that this request may repeat.
+    async fn first_version(
+        &self,
+        request: &wire::RunRequest,
+    ) -> Result<Option<ChosenVersion>, Problem> {
+        let Some(gid) = &request.gid else { return Ok(None) };
+        let run = self.definitions.transactions.coordinator().api().saga_of(gid).await?;
+        Ok(run.and_then(|(saga, fingerprint)| {
+            let number = saga.strip_prefix(&self.start.saga)?.strip_prefix('@')?.parse().ok()?;
+            let is_older = fingerprint.ends_with(OLDER_VERSION);
+            let is_meant = request.version.map_or(!is_older, |wanted| wanted == number);
+            is_meant.then_some(ChosenVersion { number: Some(number), is_older })
+        }))
+    }
+
+    /// Plans the run in the request's version, and hands it to the coordinator.
+    async fn begin_version(
+        &self,
+        request: wire::RunRequest,
+        is_older: bool,
+    ) -> Result<wire::TransactionView, Problem> {
+        let response = WantedResponse::of(&request);
+        let mut begin = self.plan(request, is_older).await?;
+        if let Some(first) = self.restarted_fingerprint {
+            let is_same = first == begin.fingerprint;
+            return Box::pin(self.follow_if(is_same, &begin.gid, response)).await;
+        }
+        let mut depth = 0;
+        if let Origin::Commit(terms) = &self.start.origin {
+            begin.locks.wait = begin.locks.wait.min(START_LOCK_WAIT);
+            depth = terms.depth;
+        }
+        let transactions = &self.definitions.transactions;
+        transactions.api_within(&self.start.scope).fix_starts(&mut begin, depth).await?;
+        transactions.coordinator().api().check_and_begin(begin, &self.start.trace).await
+    }
+}
