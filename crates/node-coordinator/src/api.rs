@@ -23,7 +23,7 @@ pub(super) mod scoped;
 mod search;
 pub(super) mod sessions;
 mod signals;
-mod starts;
+mod start_terms;
 mod survey;
 pub(super) mod transactions;
 mod tries;

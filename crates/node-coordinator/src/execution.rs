@@ -18,7 +18,7 @@ pub(super) mod ordered;
 mod protocols;
 mod publishing;
 mod rerun;
-pub(super) mod starts;
+pub(super) mod start_checks;
 mod verdicts;
 mod views;
 mod waits;

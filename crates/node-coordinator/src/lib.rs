@@ -41,11 +41,11 @@ pub use self::{
     model::{
         CallKind, Filling, NewOutput, Received, SERVICE_REFUSED, command_input, fault,
         functions::{quote_without_stack, runs_function},
-        known_from, messages_of, next_try, other_values, reply_input, require_marks, starts,
-        unfilled, verdict,
+        known_from, messages_of, next_try, other_values, reply_input, require_marks,
+        start_deliveries, unfilled, verdict,
         view::{abort_reason, reason_in_brief, value as param_value},
     },
-    resources::starts::SagaStarter,
+    resources::saga_starter::SagaStarter,
     role::holder_response::{HolderResponse, encode_response},
     telemetry::{
         outcomes::{FailedRun, RecentOutcomes},

@@ -18,7 +18,7 @@ mod records;
 mod replies;
 pub(super) mod requests;
 mod responses;
-pub mod starts;
+pub mod start_deliveries;
 pub(super) mod trace_id;
 mod versioned_table;
 pub(super) mod view;

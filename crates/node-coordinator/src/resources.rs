@@ -9,7 +9,7 @@ mod event_store;
 mod own_commits;
 mod pace;
 mod resource;
-pub(super) mod starts;
+pub(super) mod saga_starter;
 pub(super) mod worker_findings;
 pub(super) mod workers;
 
@@ -23,7 +23,7 @@ use handfast_saga::{SAGAS, START};
 
 use self::pace::Pace;
 pub(crate) use self::resource::{MessageReceiver, ProtocolSupport, Resource, TimedCall};
-use self::{starts::Starts, workers::Workers};
+use self::{saga_starter::Starts, workers::Workers};
 use super::{
     model::{Rejected, VersionedTable, functions::RUN},
     role::Role,

@@ -34,7 +34,7 @@ use crate::{
         Begin, Present, Rejected,
         checks::{self, trace::Trace},
         is_keyless, is_wanted, publishes,
-        starts::start_of,
+        start_deliveries::start_of,
         view,
     },
     resources::worker_findings::findings_of_workers,

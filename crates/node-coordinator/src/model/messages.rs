@@ -15,7 +15,7 @@ use handfast_node_base::{
     template::{self, PUBLISH, Strictness},
 };
 
-use super::{next_try::own_condition, starts::start_of};
+use super::{next_try::own_condition, start_deliveries::start_of};
 
 /// The input, and the outputs that exist, by the names of their branches.
 pub(crate) type Values<'a> = (&'a str, &'a [(String, Proof)]);

@@ -30,7 +30,7 @@ use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::Notify;
 
-use super::{NewResource, Resources, pace::Pace, starts::Starts, workers::Workers};
+use super::{NewResource, Resources, pace::Pace, saga_starter::Starts, workers::Workers};
 use crate::resources::brokers::Publisher;
 use crate::{
     model::CallKind,

@@ -24,7 +24,7 @@ use handfast_node_base::{
     },
     problem::Problem,
 };
-use handfast_node_coordinator::{Begin, checks::Trace, starts::StartTerms};
+use handfast_node_coordinator::{Begin, checks::Trace, start_deliveries::StartTerms};
 use handfast_wire as wire;
 
 pub(crate) use self::{forward::RunSaga, with_commit::StartRun};

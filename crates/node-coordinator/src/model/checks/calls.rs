@@ -22,7 +22,7 @@ use serde_json::{Value as Json, json};
 use super::{Rules, plan::kind, responses};
 use crate::model::{
     functions::{Function, RUN, is_function},
-    starts::MARKED_ROUTE,
+    start_deliveries::MARKED_ROUTE,
 };
 
 const METHODS: [&str; 6] = ["POST", "PUT", "PATCH", "DELETE", "GET", RUN];

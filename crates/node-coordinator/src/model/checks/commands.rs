@@ -18,7 +18,7 @@ use handfast_node_base::{
 use handfast_wire::{self as wire, BranchKind};
 
 use super::{Rules, calls, fence, plan, repair, responses, retry, rules, within};
-use crate::model::{requests::Present, starts};
+use crate::model::{requests::Present, start_deliveries};
 
 impl Present {
     /// The first `count` branches as a request would describe them, as far as others depend on
@@ -122,7 +122,7 @@ impl Rules {
         if let Some(before) = existing.map(|at| &present.plan.branches[at]) {
             // Older releases did not store `after: []`, and a repeat must still match their plans.
             planned.overtakes_commits &= before.overtakes_commits;
-            starts::keep_terms(&mut planned.work, &before.work);
+            start_deliveries::keep_terms(&mut planned.work, &before.work);
             if calls::is_same_message(&before.work, &planned.work) {
                 planned.work = before.work.clone();
             }
@@ -264,7 +264,7 @@ impl Rules {
         branch.after = after.clone().or_else(|| all[at].after.clone());
         let mut work = self.work(&present.gid, &branch, now_ms)?;
         fence::keep_after_edit(&mut work, before);
-        starts::keep_route(&mut work, &before.act);
+        start_deliveries::keep_route(&mut work, &before.act);
         responses::keep_after_edit(&mut work, &branch, before);
         // The first response of a step that is polled stays in use.
         branch.poll = branch.poll.or_else(|| before.poll.as_ref().map(|_| Box::default()));

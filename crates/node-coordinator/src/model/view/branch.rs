@@ -14,7 +14,7 @@ use handfast_wire::{self as wire, BranchKind, BranchView, CallView, TransactionV
 use crate::model::{
     checks::described_responses,
     functions::is_in_workers,
-    starts::{self, start_of},
+    start_deliveries::{self, start_of},
 };
 
 /// A branch of a run without records.
@@ -149,7 +149,7 @@ pub(crate) fn add_calls(view: &mut TransactionView, plan: &Plan) {
         let branch = &mut view.branches[at];
         branch.calls.iter_mut().for_each(|call| call.headers.clear());
         if branch.state == wire::BranchState::Finished && branch.for_each.is_none() {
-            view.branches[at].output = starts::output(start, &plan.terms.input, view);
+            view.branches[at].output = start_deliveries::output(start, &plan.terms.input, view);
         }
     }
 }

@@ -14,7 +14,7 @@ use handfast_node_coordinator::{
     Begin,
     next_try::{self, restart::restart_of},
     require_marks,
-    starts::keep_terms_of_try,
+    start_deliveries::keep_terms_of_try,
 };
 use handfast_saga::{pausing_steps, with_all_default_rules};
 use handfast_wire as wire;

@@ -11,7 +11,7 @@ use handfast_node_coordinator::{
     Begin, HolderResponse, Rejected, SagaStarter,
     checks::Trace,
     encode_response,
-    starts::{SagaStart, StartTerms},
+    start_deliveries::{SagaStart, StartTerms},
 };
 use handfast_runtime::stop_point;
 use handfast_wire as wire;

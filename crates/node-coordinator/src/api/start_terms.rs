@@ -15,10 +15,10 @@ use handfast_node_base::problem::{Problem, codes};
 
 use super::{details::NOT_MIGRATED, scoped::ScopedApi, transactions::note_gid};
 use crate::{
-    execution::starts::StartingTransaction,
+    execution::start_checks::StartingTransaction,
     model::{
         Begin, Present, is_wanted, other_values,
-        starts::{StartTerms, has_starts, saga_of, start_of, written_version},
+        start_deliveries::{StartTerms, has_starts, saga_of, start_of, written_version},
     },
 };
 

@@ -25,7 +25,7 @@ use handfast_participants::{
 use crate::model::{
     Begin,
     checks::Trace,
-    starts::{SagaStart, StartTerms},
+    start_deliveries::{SagaStart, StartTerms},
 };
 
 const ONLY_STARTS: &str = "this resource only starts sagas";

@@ -17,7 +17,7 @@ use handfast_saga::SAGAS;
 use super::Execution;
 use crate::model::{
     NewOutput, other_values,
-    starts::{SagaStart, filled_starts},
+    start_deliveries::{SagaStart, filled_starts},
 };
 
 /// The transaction that has a start among its branches.
