@@ -5,6 +5,7 @@ mod cluster;
 mod event_reads;
 mod flows;
 mod publishing;
+mod released_bytes;
 mod serializable;
 mod snapshots;
 mod subscriptions;
