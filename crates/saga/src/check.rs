@@ -87,9 +87,9 @@ fn head(definition: &Definition) -> Vec<SagaFinding> {
         wrong("no_branches", "there is no branch".into());
     }
     for (field, ms) in [
-        ("timeout_ms", definition.timeout_ms),
-        ("deadline_ms", definition.deadline_ms),
-        ("lock_wait_ms", definition.lock_wait_ms),
+        ("timeout", definition.timeout_ms),
+        ("deadline", definition.deadline_ms),
+        ("lock_wait", definition.lock_wait_ms),
     ] {
         if ms == Some(0) {
             wrong("bad_timeout", format!("`{field}` is 0"));

@@ -8,7 +8,7 @@ use crate::{
     order::{Order, kind},
     responses, signals,
     template::segments,
-    time::{TIME_CURE, WAIT_MS_MAX, time_ms},
+    time::{TIME_CURE, WAIT_MS_MAX, check_duration, time_ms},
 };
 
 /// The maximum length of the `reason` of a `require`, in bytes.
@@ -120,8 +120,8 @@ fn no_work(branch: &Branch) -> Result<(), Fault> {
         ("read", branch.read.is_some()),
         ("fence", branch.fence.is_some()),
         ("isolation", branch.isolation.is_some()),
-        ("statement_timeout_ms", branch.statement_timeout_ms.is_some()),
-        ("lock_timeout_ms", branch.lock_timeout_ms.is_some()),
+        ("statement_timeout", branch.statement_timeout_ms.is_some()),
+        ("lock_timeout", branch.lock_timeout_ms.is_some()),
         ("message", branch.message.is_some()),
         ("retry", branch.retry.is_some()),
         ("undo_retry", branch.undo_retry.is_some()),
@@ -142,28 +142,28 @@ fn wait(branch: &Branch) -> Result<(), Fault> {
     if branch.signal.is_none() && branch.signals.is_none() {
         let of_signal = [
             ("accept", branch.accept.is_some()),
-            ("within_ms", branch.within_ms.is_some()),
+            ("within", branch.within_ms.is_some()),
             ("on_timeout", branch.on_timeout.is_some()),
         ];
         if let Some(field) = first_of(&of_signal) {
-            let cure = "Name the `signal`, or wait for a time with `delay_ms` or `until` alone.";
+            let cure = "Name the `signal`, or wait for a time with `delay` or `until` alone.";
             return wrong(&format!("`{field}` goes with `signal`"), cure);
         }
         if branch.delay_ms.is_none() && branch.until.is_none() && branch.require.is_none() {
-            return wrong("it waits for nothing", "Give it `delay_ms`, `until` or `signal`.");
+            return wrong("it waits for nothing", "Give it `delay`, `until` or `signal`.");
         }
         return Ok(());
     }
     signals::check(branch)?;
     match (branch.delay_ms, branch.within_ms, &branch.until) {
         (Some(_), ..) => {
-            wrong("`delay_ms` does not go with `signal`", "The timeout of a signal is `within_ms`.")
+            wrong("`delay` does not go with `signal`", "The timeout of a signal is `within`.")
         }
         (_, Some(_), Some(_)) => {
-            wrong("it has two timeouts, `within_ms` and `until`", "Leave one of them out.")
+            wrong("it has two timeouts, `within` and `until`", "Leave one of them out.")
         }
         (_, None, None) if branch.on_timeout.is_some() => {
-            wrong("it has `on_timeout`, but no timeout", "Give it `within_ms` or `until`.")
+            wrong("it has `on_timeout`, but no timeout", "Give it `within` or `until`.")
         }
         _ => Ok(()),
     }
@@ -176,13 +176,13 @@ fn no_wait(branch: &Branch) -> Result<(), Fault> {
         ("signal", branch.signal.is_some()),
         ("signals", branch.signals.is_some()),
         ("accept", branch.accept.is_some()),
-        ("within_ms", branch.within_ms.is_some()),
+        ("within", branch.within_ms.is_some()),
         ("on_timeout", branch.on_timeout.is_some()),
-        ("delay_ms", is_early && branch.delay_ms.is_some()),
+        ("delay", is_early && branch.delay_ms.is_some()),
         ("until", is_early && branch.until.is_some()),
     ]) {
         None => return Ok(()),
-        Some(field @ ("delay_ms" | "until")) => format!("only waits and deliveries have `{field}`"),
+        Some(field @ ("delay" | "until")) => format!("only waits and deliveries have `{field}`"),
         Some(field) => format!("only waits have `{field}`"),
     };
     Err(Fault::new("bad_wait", branch, detail, cure))
@@ -218,7 +218,7 @@ fn step(branch: &Branch) -> Result<(), Fault> {
     let is_step = kind(branch) == BranchKind::Step && !branch.wait;
     let has_sql = branch.act.as_ref().is_some_and(|call| call.sql.is_some());
     if branch.reply_within_ms.is_some() && (!is_step || has_sql) {
-        let detail = "only a step at a service has `reply_within_ms`";
+        let detail = "only a step at a service has `reply_within`";
         let cure = "Leave it out. To wait for another party, add a wait with a `signal`.";
         return Err(Fault::new("bad_wait", branch, detail, cure));
     }
@@ -237,24 +237,18 @@ fn step(branch: &Branch) -> Result<(), Fault> {
 
 fn times(branch: &Branch) -> Result<(), Fault> {
     let wrong = |code, detail: String, cure| Err(Fault::new(code, branch, detail, cure));
-    for (field, ms, min) in [
-        ("delay_ms", branch.delay_ms, 0),
-        ("within_ms", branch.within_ms, 1),
-        ("reply_within_ms", branch.reply_within_ms, 1),
+    for (field, ms) in [
+        ("delay", branch.delay_ms.filter(|ms| *ms > 0)),
+        ("within", branch.within_ms),
+        ("reply_within", branch.reply_within_ms),
     ] {
-        if let Some(ms) = ms.filter(|ms| !(min..=WAIT_MS_MAX).contains(ms)) {
-            let detail =
-                format!("`{field}` is {ms}; the range is {min} to {WAIT_MS_MAX} (366 days)");
-            return wrong(
-                "bad_time",
-                detail,
-                "Give a duration in milliseconds, not a point in time.",
-            );
+        if let Err(detail) = check_duration(field, ms, WAIT_MS_MAX) {
+            return wrong("bad_time", detail, "Give a duration such as `2d`, not a point in time.");
         }
     }
     let Some(until) = &branch.until else { return Ok(()) };
     if branch.delay_ms.is_some() {
-        return wrong("bad_wait", "it has both `delay_ms` and `until`".into(), "Leave one out.");
+        return wrong("bad_wait", "it has both `delay` and `until`".into(), "Leave one out.");
     }
     match segments(until) {
         Err(why) => wrong("bad_template", format!("`until`: {why}"), "Write `{{input.field}}`."),

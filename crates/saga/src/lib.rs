@@ -72,6 +72,8 @@ pub use schema::Schema;
 #[doc(hidden)]
 pub use starts::{SAGAS, START, gid_started_by, saga_started_by, started_saga};
 pub use time::{WAIT_MS_MAX, check_until, span, time_ms};
+#[doc(hidden)]
+pub use time::{check_duration, duration_text};
 
 use handfast_wire::{FindingLevel, SagaFinding};
 

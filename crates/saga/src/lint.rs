@@ -19,7 +19,7 @@ use serde_json::Value;
 pub use self::services::call_limits;
 use crate::{
     check::validate,
-    conditions, finding,
+    conditions, duration_text, finding,
     functions::runs_function,
     order::{Order, kind},
     template::{self, Use},
@@ -76,9 +76,9 @@ fn times(definition: &Definition, order: &Order, pauses: bool) -> Vec<SagaFindin
     let mut warnings = Vec::new();
     // A saga that pauses is meant to stay open until an operator acts.
     if has(BranchKind::Step) && definition.deadline_ms.is_none() && !pauses {
-        let message = "no `deadline_ms`: a stuck step keeps a run open until an operator acts";
+        let message = "no `deadline`: a stuck step keeps a run open until an operator acts";
         let waited = waits::waited_ms(&definition.branches, order).into_iter().max();
-        let deadline_ms = (waited.unwrap_or(0) + 60_000).min(crate::WAIT_MS_MAX);
+        let deadline = duration_text((waited.unwrap_or(0) + 60_000).min(crate::WAIT_MS_MAX));
         let is_open = |branch: &Branch| {
             branch.wait && waits::waits(branch) && branch.delay_ms.or(branch.within_ms).is_none()
         };
@@ -87,13 +87,13 @@ fn times(definition: &Definition, order: &Order, pauses: bool) -> Vec<SagaFindin
             false if definition.branches.iter().any(runs_function) => {
                 "say how long a run may take, with the timeouts of its functions".into()
             }
-            false => format!("say how long a run may take, such as `deadline_ms: {deadline_ms}`"),
+            false => format!("say how long a run may take, such as `deadline: {deadline}`"),
         };
         warnings.push(warning("no_deadline", None, message, better));
     }
     if has(BranchKind::Prepare) && definition.timeout_ms.is_none() {
-        let message = "no `timeout_ms`: how long rows may be locked is left to the node";
-        let better = "say how long voting may take, such as `timeout_ms: 5000`";
+        let message = "no `timeout`: how long rows may be locked is left to the node";
+        let better = "say how long voting may take, such as `timeout: 5s`";
         warnings.push(warning("no_timeout", None, message, better));
     }
     warnings

@@ -428,7 +428,7 @@ pub(crate) fn check(branch: &Branch) -> Result<(), Fault> {
     match &branch.poll {
         Some(_) if !is_step => wrong("only a step has `poll`", "Say `kind: step`."),
         Some(_) if branch.reply_within_ms.is_some() => {
-            wrong("it has both `poll` and `reply_within_ms`", "Leave one of them out.")
+            wrong("it has both `poll` and `reply_within`", "Leave one of them out.")
         }
         Some(poll) if poll.responses.done.is_empty() => wrong(
             "`poll.responses` has no `done`, so the step would never end",

@@ -75,3 +75,33 @@ pub fn span(ms: u64) -> String {
     });
     parts.collect::<Vec<_>>().join(" ")
 }
+
+/// A duration as a definition writes it, without rounding: `3d`, `1h30m`.
+pub fn duration_text(ms: u64) -> String {
+    let mut text = String::new();
+    let mut rest = ms;
+    for (size, unit) in [(DAY_MS, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s"), (1, "ms")] {
+        if rest >= size {
+            text += &(rest / size).to_string();
+            text += unit;
+            rest %= size;
+        }
+    }
+    if text.is_empty() { "0s".into() } else { text }
+}
+
+/// Checks that the duration in a field is longer than 0, and at most `max_ms`.
+///
+/// # Errors
+/// A sentence with the field, its value and the limit that it breaks.
+pub fn check_duration(field: &str, ms: Option<u64>, max_ms: u64) -> Result<(), String> {
+    match ms {
+        Some(0) => Err(format!("`{field}` is 0; it must be longer")),
+        Some(ms) if ms > max_ms => Err(format!(
+            "`{field}` is {}; the limit is {}",
+            duration_text(ms),
+            duration_text(max_ms)
+        )),
+        _ => Ok(()),
+    }
+}

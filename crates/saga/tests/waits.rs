@@ -30,7 +30,7 @@ fn warns(definition: &SagaDefinition, expected: &[(&str, &str)]) -> String {
 fn the_example_has_no_findings() {
     warns(&example(), &[]);
     let said = warns(&SagaDefinition { deadline_ms: None, ..example() }, &[("no_deadline", "")]);
-    assert!(said.contains("`deadline_ms: 261060000`"), "{said}");
+    assert!(said.contains("`deadline: 3d31m`"), "{said}");
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn waits_should_end_and_fit_into_the_deadline() {
     let nap =
         |name: &str, rest: &str| format!("{{name: {name}, kind: wait, delay_ms: 40000{rest}}}");
     let said = warns(&saga(&[&nap("a", ""), &nap("b", "")]), &[("wait_beyond_deadline", "b")]);
-    assert!(said.contains("1 min 20 s") && said.contains("more than 80000"), "{said}");
+    assert!(said.contains("1 min 20 s") && said.contains("more than 1m20s,"), "{said}");
     warns(&saga(&[&nap("a", ""), &nap("b", ", after: []")]), &[]);
     warns(&saga(&[&nap("a", ""), POINT, &nap("b", "")]), &[]);
     let endless = "{name: w, kind: wait, signal: go}";

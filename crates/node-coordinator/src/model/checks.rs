@@ -124,7 +124,7 @@ impl Rules {
         self.check_names(&request)?;
         handfast_saga::durations::resolve(&mut request).map_err(rules::problem)?;
         snapshot::check(&request)?;
-        let timeout_ms = self.timeout("timeout_ms", request.timeout_ms)?.unwrap_or(self.timeout_ms);
+        let timeout_ms = self.timeout("timeout", request.timeout_ms)?.unwrap_or(self.timeout_ms);
         let is_planned = plan::is_needed(&request);
         // Without its sessions, since the node leaves out those that it cannot begin now.
         let fingerprint = fingerprint(&request, is_planned);
@@ -183,7 +183,7 @@ impl Rules {
         }
         let wait = match wait_ms {
             Some(0) => Duration::ZERO,
-            _ => self.timeout("lock_wait_ms", wait_ms)?.map_or(LOCK_WAIT, Duration::from_millis),
+            _ => self.timeout("lock_wait", wait_ms)?.map_or(LOCK_WAIT, Duration::from_millis),
         };
         let names = names.iter().map(|name| locks::name(name)).collect::<Result<_, _>>()?;
         Ok(WantedLocks { names, wait })
@@ -278,8 +278,8 @@ impl Rules {
     fn prepared_work(&self, branch: &wire::Branch, speaks: BranchContent) -> Result<Work, Problem> {
         calls::check_no_service_fields(branch, speaks)?;
         let statement_timeout_ms =
-            self.timeout("statement_timeout_ms", branch.statement_timeout_ms)?;
-        let lock_timeout_ms = self.timeout("lock_timeout_ms", branch.lock_timeout_ms)?;
+            self.timeout("statement_timeout", branch.statement_timeout_ms)?;
+        let lock_timeout_ms = self.timeout("lock_timeout", branch.lock_timeout_ms)?;
         let timed = statement_timeout_ms.or(lock_timeout_ms).is_some();
         let wrong = |detail: String| Err(Problem::new(&codes::WRONG_WORK, detail));
         let name = &branch.resource;
@@ -378,14 +378,10 @@ pub(crate) fn check_owner(owner: &str) -> Result<(), Problem> {
 
 /// Checks that a time in ms is between 1 and `max`, if it is given.
 fn within(field: &str, asked: Option<u64>, max: u64) -> Result<Option<u64>, Problem> {
-    match asked {
-        Some(ms) if !(1..=max).contains(&ms) => Err(Problem::new(
-            &codes::TIMEOUT_OUT_OF_RANGE,
-            format!("`{field}` is {ms}; the range is 1 to {max}"),
-        )
-        .up_to("transaction.timeout_ms_max", max)),
-        _ => Ok(asked),
-    }
+    handfast_saga::check_duration(field, asked, max).map_err(|detail| {
+        Problem::new(&codes::TIMEOUT_OUT_OF_RANGE, detail).up_to("transaction.timeout_ms_max", max)
+    })?;
+    Ok(asked)
 }
 
 fn check_hold(request: &TransactionRequest) -> Result<(), Problem> {

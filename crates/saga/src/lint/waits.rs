@@ -4,7 +4,7 @@ use handfast_wire::{Branch, BranchKind, Definition, OnTimeout, SagaFinding};
 
 use super::warning;
 use crate::{
-    conditions,
+    conditions, duration_text,
     messages::reply_within_ms,
     order::{Order, kind},
     span, template,
@@ -57,12 +57,12 @@ fn beyond_deadline(definition: &Definition, order: &Order) -> Option<SagaFinding
     let waited = waited_ms(&definition.branches, order);
     let first = order.sequence().into_iter().find(|at| waited[*at] >= deadline_ms.max(1))?;
     let message = format!(
-        "waits can take {} until it ends, but `deadline_ms` aborts a run after {}",
+        "waits can take {} until it ends, but `deadline` aborts a run after {}",
         span(waited[first]),
         span(deadline_ms)
     );
-    let all = waited.iter().max()?;
-    let better = format!("let `deadline_ms` be more than {all}, with time for the steps");
+    let all = duration_text(*waited.iter().max()?);
+    let better = format!("let `deadline` be more than {all}, with time for the steps");
     Some(warning("wait_beyond_deadline", Some(&definition.branches[first]), message, better))
 }
 
@@ -106,7 +106,7 @@ fn endless(definition: &Definition, order: &Order, index: usize) -> Option<SagaF
     let ends = definition.deadline_ms.is_some() && !is_final;
     (branch.within_ms.is_none() && branch.until.is_none() && !ends).then(|| {
         let message = format!("if the signal {signal:?} never comes, the run waits for ever");
-        warning("endless_wait", Some(branch), message, "give it `within_ms` or `until`")
+        warning("endless_wait", Some(branch), message, "give it `within` or `until`")
     })
 }
 

@@ -15,9 +15,9 @@ fn bad_waits() -> Vec<(Json, &'static str, &'static str)> {
     let wait = |fields| wait("b", fields);
     vec![
         (wait(json!({})), "bad_wait", "waits for nothing"),
-        (wait(json!({ "delay_ms": 1, "signal": "s" })), "bad_wait", "delay_ms"),
+        (wait(json!({ "delay_ms": 1, "signal": "s" })), "bad_wait", "`delay`"),
         (wait(json!({ "delay_ms": 1, "resource": "svc" })), "bad_wait", "resource"),
-        (wait(json!({ "delay_ms": 367 * DAY_MS })), "bad_time", "delay_ms"),
+        (wait(json!({ "delay_ms": 367 * DAY_MS })), "bad_time", "`delay` is 367d"),
         (wait(json!({ "until": "2001-01-01T00:00:00Z" })), "bad_time", "ago"),
         (wait(json!({ "until": "2999-01-01T00:00:00Z" })), "bad_time", "366 d"),
         (wait(json!({ "until": "2999-01-01T00:00:00" })), "bad_time", "zone"),
@@ -41,7 +41,7 @@ fn bad_steps() -> Vec<(Json, &'static str, &'static str)> {
         (sql_step(json!({ "resource": "shard" })), "wrong_work", "shard"),
         (sql_step(json!({ "undo": "DELETE /x" })), "wrong_work", "undo"),
         (sql_step(json!({ "kind": "deliver", "undo": { "sql": [["x"]] } })), "wrong_work", "undo"),
-        (sql_step(json!({ "reply_within_ms": 5 })), "bad_wait", "reply_within_ms"),
+        (sql_step(json!({ "reply_within_ms": 5 })), "bad_wait", "`reply_within`"),
         (sql_step(json!({ "do": { "sql": [] } })), "wrong_work", "`do`"),
         (sql_step(json!({ "undo": { "sql": [[" "]] } })), "bad_text", "`undo`"),
         (sql_step(json!({ "do": { "sql": [["x", ["{{book.id}}"]]] } })), "bad_template", "saga"),

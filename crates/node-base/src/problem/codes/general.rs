@@ -177,9 +177,9 @@ codes! {
          its call may use only the input."
         "Begin the transaction with `open`, and ask the service that keeps the marker.";
     RETRY_OUT_OF_RANGE "retry_out_of_range" 422 "A retry setting is out of range"
-        "`attempts` must be 1 to 1,000, `call_ms` at most a minute (for a worker's function, a \
-         day), and other durations at most a day. `cap_ms` must not be less than `first_ms`."
-        "Use a number within the range.";
+        "`attempts` must be 1 to 1,000, `call` at most a minute (for a worker's function, a \
+         day), and other durations at most a day. `cap` must not be less than `first`."
+        "Use a value within the range.";
     NOT_EDITABLE "not_editable" 422 "An edit cannot change this field"
         "An edit replaces the calls of a step, reservation or delivery. It cannot change the \
          resource, kind, order or retries, or remove a step's `undo`. Times and conditions can be \
@@ -211,7 +211,7 @@ codes! {
          absent."
         "Use another key or value.";
     TIMEOUT_OUT_OF_RANGE "timeout_out_of_range" 422 "A timeout is out of range"
-        "A timeout is 0 or above `transaction.timeout_ms_max`, or `deadline_ms` is above 366 days."
+        "A timeout is 0 or above `transaction.timeout_ms_max`, or `deadline` is above 366 days."
         "Use one within the range" [or_raise] ".";
     BAD_REASON "bad_reason" 422 "The reason is missing or invalid"
         "`:resolve`, `:edit` and `:rerun` need a reason; reasons have at most 1,024 bytes."

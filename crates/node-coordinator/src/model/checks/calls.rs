@@ -94,8 +94,8 @@ fn check_fields(branch: &wire::Branch) -> Result<(), Problem> {
     let mut of_others = prepare_fields(branch);
     of_others.extend(fields_that_are_set(&[
         ("isolation", branch.isolation.is_some()),
-        ("statement_timeout_ms", branch.statement_timeout_ms.is_some()),
-        ("lock_timeout_ms", branch.lock_timeout_ms.is_some()),
+        ("statement_timeout", branch.statement_timeout_ms.is_some()),
+        ("lock_timeout", branch.lock_timeout_ms.is_some()),
     ]));
     if let Some(field) = of_others.first() {
         let detail = format!("`{}` is a service and takes no `{field}`", branch.resource);
@@ -119,7 +119,7 @@ fn check_functions(branch: &wire::Branch) -> Result<(), Problem> {
         ("try", branch.attempt.is_some()),
         ("poll", branch.poll.is_some()),
         ("responses", branch.responses.is_some() || calls().any(|it| it.responses.is_some())),
-        ("reply_within_ms", branch.reply_within_ms.is_some()),
+        ("reply_within", branch.reply_within_ms.is_some()),
         ("absent_is_undone", branch.absent_is_undone),
     ]);
     if let Some(field) = unfit.first() {

@@ -139,9 +139,9 @@ impl Rules {
     pub fn check_definition(&self, definition: &wire::Definition) -> Result<(), Problem> {
         let wire::Definition { name, timeout_ms, deadline_ms, lock_wait_ms, branches, .. } =
             &handfast_saga::expanded(definition).map_err(rules::problem)?;
-        self.timeout("timeout_ms", *timeout_ms)?;
-        self.timeout("lock_wait_ms", *lock_wait_ms)?;
-        within("deadline_ms", *deadline_ms, plan::DEADLINE_MS_MAX)?;
+        self.timeout("timeout", *timeout_ms)?;
+        self.timeout("lock_wait", *lock_wait_ms)?;
+        within("deadline", *deadline_ms, plan::DEADLINE_MS_MAX)?;
         self.check_branches(branches, false)?;
         branches.iter().try_for_each(|branch| {
             let work = fence::check_not_in_saga(branch).and_then(|()| self.work(name, branch, 0));

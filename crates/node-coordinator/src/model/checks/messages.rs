@@ -61,8 +61,8 @@ impl Rules {
             ("try", branch.attempt.is_some()),
             ("absent_is_undone", branch.absent_is_undone),
             ("isolation", branch.isolation.is_some()),
-            ("statement_timeout_ms", branch.statement_timeout_ms.is_some()),
-            ("lock_timeout_ms", branch.lock_timeout_ms.is_some()),
+            ("statement_timeout", branch.statement_timeout_ms.is_some()),
+            ("lock_timeout", branch.lock_timeout_ms.is_some()),
             // A broker passes it on, but the event store could not refuse what is decided.
             ("fence", branch.fence.is_some() && has_replies.is_none()),
         ];

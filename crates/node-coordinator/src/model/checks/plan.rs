@@ -337,7 +337,7 @@ impl Rules {
         }
         let TransactionRequest { open, hold, .. } = *request;
         let waits = (open || hold).then_some(DEADLINE_MS);
-        let deadline_ms = within("deadline_ms", request.deadline_ms, DEADLINE_MS_MAX)?.or(waits);
+        let deadline_ms = within("deadline", request.deadline_ms, DEADLINE_MS_MAX)?.or(waits);
         Ok(Terms {
             open,
             hold,

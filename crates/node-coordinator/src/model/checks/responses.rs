@@ -55,8 +55,8 @@ impl Rules {
         let mut call = self.call("poll", &wire::Call::from(&*line))?;
         call.headers = poll_headers(act);
         call.responses = planned(&poll.responses);
-        let every_ms = checked_ms("poll.every_ms", poll.every_ms)?.unwrap_or(POLL_EVERY_MS);
-        let within_ms = checked_ms("poll.within_ms", poll.within_ms)?.unwrap_or(POLL_WITHIN_MS);
+        let every_ms = checked_ms("poll.every", poll.every_ms)?.unwrap_or(POLL_EVERY_MS);
+        let within_ms = checked_ms("poll.within", poll.within_ms)?.unwrap_or(POLL_WITHIN_MS);
         Ok(Poll::new(call, every_ms, within_ms))
     }
 
@@ -83,9 +83,8 @@ impl Rules {
                     let responses = old.call.responses.take();
                     old.call = Call { responses, ..self.poll(&edit.name, new, &calls.act)?.call };
                 }
-                old.every_ms = checked_ms("poll.every_ms", new.every_ms)?.unwrap_or(old.every_ms);
-                old.within_ms =
-                    checked_ms("poll.within_ms", new.within_ms)?.unwrap_or(old.within_ms);
+                old.every_ms = checked_ms("poll.every", new.every_ms)?.unwrap_or(old.every_ms);
+                old.within_ms = checked_ms("poll.within", new.within_ms)?.unwrap_or(old.within_ms);
                 Some(&mut old.call)
             }
             _ => None,

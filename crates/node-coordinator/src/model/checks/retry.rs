@@ -5,6 +5,7 @@
 
 use handfast_core::{plan::Patience, retry};
 use handfast_node_base::problem::{Problem, codes};
+use handfast_saga::{check_duration, duration_text};
 use handfast_wire::{self as wire, BranchKind, Retry};
 
 use super::plan::kind;
@@ -69,14 +70,13 @@ fn function_defaults(usual: Patience, asked: Option<&Retry>) -> Patience {
     Patience { attempts: usual.attempts.filter(|_| !is_timed), within_ms, call_ms, ..usual }
 }
 
-fn in_range(field: &str, number: Option<u64>, max: u64) -> Result<Option<u64>, Problem> {
-    match number {
-        Some(number) if !(1..=max).contains(&number) => Err(Problem::new(
-            &codes::RETRY_OUT_OF_RANGE,
-            format!("`{field}` is {number}; the range is 1 to {max}"),
-        )),
-        _ => Ok(number),
-    }
+fn out_of_range(detail: String) -> Problem {
+    Problem::new(&codes::RETRY_OUT_OF_RANGE, detail)
+}
+
+fn in_range(field: &str, ms: Option<u64>, max_ms: u64) -> Result<Option<u64>, Problem> {
+    check_duration(field, ms, max_ms).map_err(out_of_range)?;
+    Ok(ms)
 }
 
 /// Checks a wait, or a time limit for all attempts.
@@ -94,12 +94,15 @@ fn with_overrides(
     let Some(Retry { attempts, within_ms, first_ms, cap_ms, call_ms }) = asked.copied() else {
         return Ok(patience);
     };
-    let check = |name: &str, number, max| in_range(&format!("{field}.{name}"), number, max);
-    check("attempts", attempts.map(u64::from), u64::from(ATTEMPTS_MAX))?;
+    let check = |name: &str, ms, max_ms| in_range(&format!("{field}.{name}"), ms, max_ms);
+    if let Some(count) = attempts.filter(|count| !(1..=ATTEMPTS_MAX).contains(count)) {
+        let detail = format!("`{field}.attempts` is {count}; the range is 1 to {ATTEMPTS_MAX}");
+        return Err(out_of_range(detail));
+    }
     patience.attempts = attempts.or(patience.attempts);
-    patience.within_ms = check("within_ms", within_ms, WAIT_MS_MAX)?.or(patience.within_ms);
-    let first_ms = check("first_ms", first_ms, WAIT_MS_MAX)?;
-    let cap_ms = check("cap_ms", cap_ms, WAIT_MS_MAX)?;
+    patience.within_ms = check("within", within_ms, WAIT_MS_MAX)?.or(patience.within_ms);
+    let first_ms = check("first", first_ms, WAIT_MS_MAX)?;
+    let cap_ms = check("cap", cap_ms, WAIT_MS_MAX)?;
     // If only one is given, the default of the other one is adjusted to it.
     (patience.first_ms, patience.cap_ms) = match (first_ms, cap_ms) {
         (Some(first_ms), Some(cap_ms)) => (first_ms, cap_ms),
@@ -107,10 +110,12 @@ fn with_overrides(
         (None, Some(cap_ms)) => (patience.first_ms.min(cap_ms), cap_ms),
         (None, None) => (patience.first_ms, patience.cap_ms),
     };
-    patience.call_ms = check("call_ms", call_ms, call_ms_max)?.unwrap_or(patience.call_ms);
+    patience.call_ms = check("call", call_ms, call_ms_max)?.unwrap_or(patience.call_ms);
     if patience.cap_ms < patience.first_ms {
-        let detail = format!("`{field}.cap_ms` is less than `{field}.first_ms`");
-        return Err(Problem::new(&codes::RETRY_OUT_OF_RANGE, detail));
+        let [cap, first] = [patience.cap_ms, patience.first_ms].map(duration_text);
+        let detail = format!("`{field}.cap` is {cap}, less than `{field}.first`, which is {first}");
+        let cure = "Raise `cap`, the longest wait, or lower `first`, the first wait.";
+        return Err(out_of_range(detail).cure(cure));
     }
     Ok(patience)
 }

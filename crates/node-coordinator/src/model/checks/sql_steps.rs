@@ -43,7 +43,7 @@ impl Rules {
         let of_services = [
             ("message", branch.message.is_some()),
             ("absent_is_undone", branch.absent_is_undone),
-            ("reply_within_ms", branch.reply_within_ms.is_some()),
+            ("reply_within", branch.reply_within_ms.is_some()),
         ];
         let odd = of_services.iter().find(|(_, is_there)| *is_there).map(|(field, _)| *field);
         if let Some(field) = odd.or(prepare_fields(branch).first().copied()) {
@@ -77,8 +77,8 @@ impl Rules {
             return wrong_work(format!("`{name}` is a database, and `{field}` is a request"), CURE);
         };
         let timeouts = (
-            self.timeout("statement_timeout_ms", branch.statement_timeout_ms)?,
-            self.timeout("lock_timeout_ms", branch.lock_timeout_ms)?,
+            self.timeout("statement_timeout", branch.statement_timeout_ms)?,
+            self.timeout("lock_timeout", branch.lock_timeout_ms)?,
         );
         let sql = convert::statements(statements, branch.isolation, timeouts, &self.limits);
         let sql = sql.map_err(|problem| problem.in_field(field))?;
