@@ -5,6 +5,8 @@ mod copies;
 mod counts;
 mod delete;
 mod failing_steps;
+#[doc(hidden)]
+pub mod lint;
 mod messages;
 mod released;
 mod replace;
@@ -134,12 +136,7 @@ impl Definitions {
         if let Some(there) = there.as_ref().filter(|there| there.saga.definition == definition) {
             return Ok((store(there.saga.clone())?, false));
         }
-        // This comes first, because the checks take longer for a longer definition.
-        let bytes = serde_json::to_vec(&definition).expect("text keys only").len();
-        if bytes > BYTES_MAX {
-            let why = format!("it has {bytes} bytes; the limit is {BYTES_MAX}");
-            return Err(Problem::new(&codes::SAGAS_FULL, why));
-        }
+        lint::check_size(&definition)?;
         // These are all errors, or all warnings.
         let mut findings = handfast_saga::definition::lint(&definition);
         if findings.iter().any(|finding| finding.level == wire::FindingLevel::Error) {
@@ -149,6 +146,8 @@ impl Definitions {
             problem.hide(&self.scope);
             problem
         })?;
+        lint::check_runs_can_begin(&definition, self.transactions.rules(), now_ms())
+            .map_err(|errors| found(&codes::BAD_SAGA, &errors))?;
         let resources = self.transactions.coordinator().local_resources();
         let limit_ms = |name: &str| resources.iter().find(|it| it.name == name)?.call_timeout_ms;
         findings.extend(handfast_saga::call_limits(&definition, limit_ms));

@@ -133,7 +133,7 @@ pub struct TestSaga {
     #[arg(conflicts_with_all = ["input", "refuse", "timeout", "lose", "output", "signal"])]
     #[arg(conflicts_with_all = ["respond", "unmet", "expire"])]
     pub cases: Option<PathBuf>,
-    /// A node's settings, whose resources' rules for responses and `Content-Type` then apply.
+    /// A node's settings, whose limits, rules for responses and `Content-Type` then apply.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Try each way in which a step, poll, wait, condition or deadline can end, and report each

@@ -13,6 +13,7 @@ use handfast_client::{
     Handfast, Outcome,
     wire::{Definition, FindingLevel, RunSaga, SagaFinding, SagaLine, Wait},
 };
+use handfast_node::sagas::lint;
 use handfast_saga::{Unreadable, definition};
 use serde_json::Value;
 
@@ -96,7 +97,7 @@ pub(super) fn save(file: &Path, svg: &str, output: &Output) -> Result<(), Failur
 async fn apply(hf: &Handfast, file: &Path, output: &Output) -> Result<Exit, Failure> {
     let definition: Definition = file::parsed(file)?;
     // The node checks it too, but reports only the first error.
-    let errors = definition::validate(&definition);
+    let errors = lint::errors(&definition, now_ms());
     if !errors.is_empty() {
         return Err(cannot_run(&errors));
     }
@@ -177,7 +178,7 @@ async fn lint(
 ) -> Result<Exit, Failure> {
     let findings = match file::described(file)? {
         Ok(definition) => {
-            [definition::lint(&definition), call_limits(hf, &definition).await].concat()
+            [lint::findings(&definition, now_ms()), call_limits(hf, &definition).await].concat()
         }
         Err(error) => vec![unreadable(&error)],
     };

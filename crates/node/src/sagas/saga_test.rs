@@ -18,7 +18,7 @@ mod search;
 use std::{collections::BTreeMap, rc::Rc};
 
 use handfast_core::id::Cluster;
-use handfast_node_base::config::{BranchContent, Config};
+use handfast_node_base::config::Config;
 use handfast_node_coordinator::{
     Begin,
     checks::{Rules, Trace, check_bodies, check_times},
@@ -26,8 +26,8 @@ use handfast_node_coordinator::{
 };
 use handfast_node_features::events::EVENTS;
 use handfast_participants::Start;
-use handfast_saga::{Schema, messages_of};
-use handfast_wire::{Branch, Definition, SagaFinding, fence::Dialect};
+use handfast_saga::Schema;
+use handfast_wire::{Branch, Definition, SagaFinding};
 use serde_json::Value;
 
 pub use self::{
@@ -37,6 +37,7 @@ pub use self::{
     scenario::{DetailedScenario, Scenario, Signal, StepResult},
 };
 use self::{examples::NeededValues, responses::ServiceSettings, run::Run, scenario::Script};
+use super::lint::{self, ResourceKind};
 
 /// The gid of every run.
 const GID: &str = "test";
@@ -67,19 +68,19 @@ impl SagaTest {
     /// # Errors
     /// Why the definition cannot run.
     pub fn new(definition: Definition, start_ms: u64) -> Result<Self, Vec<SagaFinding>> {
-        let errors = handfast_saga::definition::validate(&definition);
-        if !errors.is_empty() {
-            return Err(errors);
-        }
+        let rules = lint::check(&definition, start_ms)?;
         let schema = Schema::compile_new(&definition).map_err(|error| vec![error])?;
         let branches = &definition.branches;
-        let (rules, needed) = (rules_for(branches), NeededValues::of(branches));
+        let needed = NeededValues::of(branches);
         let services = branches.iter().map(|it| (it.resource.clone(), ServiceSettings::default()));
         Ok(Self { rules, needed, services: services.collect(), definition, schema, start_ms })
     }
 
-    /// Applies the rules for responses and the `Content-Type` of the resources in these settings.
+    /// Applies the limits in these settings, and the rules for responses and the `Content-Type` of
+    /// their resources.
     pub fn with_settings(mut self, config: &Config) -> Self {
+        self.rules.limits = config.limits;
+        self.rules.timeout_ms_max = config.timeout_ms_max;
         let resources = config.resources(&cluster(), Start::default());
         self.services.extend(resources.iter().map(|it| (it.name.clone(), it.into())));
         self
@@ -156,37 +157,11 @@ fn cluster() -> Cluster {
     Cluster::new(GID).expect("this is a name")
 }
 
-/// The rules of a node with default settings, whose resources fit what the branches do.
-fn rules_for(branches: &[Branch]) -> Rules {
-    let config = Config::load(None, std::iter::empty(), &[]).expect("the defaults are valid");
-    let mut rules = Rules::new(&config, &cluster());
-    for branch in branches.iter().filter(|branch| !branch.wait && branch.resource != EVENTS) {
-        rules.resources.insert(branch.resource.clone(), content_of(branch));
-        if publishes(branch) {
-            rules.brokers.insert(branch.resource.clone(), true);
-        }
-    }
-    rules
-}
-
-fn content_of(branch: &Branch) -> BranchContent {
-    match branch {
-        _ if branch.statements().next().is_some() => BranchContent::Sql(Dialect::Mysql),
-        Branch { keys: Some(_), .. } => BranchContent::Keys,
-        _ => BranchContent::Service,
-    }
-}
-
-fn publishes(branch: &Branch) -> bool {
-    messages_of(branch).any(|(_, message)| message.to.is_some())
-}
-
 /// Whether the calls of a branch are HTTP requests.
 fn calls_service(branch: &Branch) -> bool {
-    let is_service = content_of(branch) == BranchContent::Service && branch.resource != EVENTS;
-    is_service
+    ResourceKind::of(branch) == ResourceKind::Service
+        && branch.resource != EVENTS
         && !branch.wait
-        && !publishes(branch)
         && !runs_function(branch)
         && handfast_saga::saga_started_by(branch).is_none()
 }
