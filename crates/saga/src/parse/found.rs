@@ -144,10 +144,18 @@ impl Error for Wrong {
                 let call = list(&[call, &[*last]].concat(), "and");
                 Self(format!(" is unknown; there may be {call}, or only `sql` or `message`"))
             }
-            known => match meant(found, known).filter(|_| known.len() > LISTED_MAX) {
-                Some(meant) => Self(format!(" is unknown; did you mean `{meant}`?")),
-                None => Self(format!(" is unknown; there may be {}", list(known, "and"))),
-            },
+            known => {
+                let all = list(known, "and");
+                Self(match meant(found, known) {
+                    None => format!(" is unknown; there may be {all}"),
+                    Some(meant) if known.len() > LISTED_MAX => {
+                        format!(" is unknown; did you mean `{meant}`?")
+                    }
+                    Some(meant) => {
+                        format!(" is unknown; there may be {all}; did you mean `{meant}`?")
+                    }
+                })
+            }
         }
     }
 
