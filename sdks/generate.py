@@ -4,9 +4,9 @@
 import argparse
 import sys
 
-from generator import ROOT, sql
+from generator import ROOT, sql, typescript_types
 
-JOBS = (sql,)
+JOBS = (sql, typescript_types)
 
 
 def main() -> int:
