@@ -198,8 +198,8 @@ func (c *callee) joinHeader(call int) (string, error) {
 
 func (c *callee) add(ctx context.Context, branch Branch, body object) (json.RawMessage, error) {
 	name := c.call + ":" + branch.Name
-	body["name"] = name
-	after, _ := body["after"].([]any)
+	body[wire.FieldBranchName] = name
+	after, _ := body[wire.FieldBranchAfter].([]any)
 	for at, earlier := range after {
 		after[at] = fmt.Sprintf("%s:%s", c.call, earlier)
 	}

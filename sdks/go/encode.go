@@ -100,7 +100,7 @@ func (e encoder) value(value reflect.Value, hasTemplates bool) (any, error) {
 	case Call:
 		e.isInCall = true
 		fields, err := e.fields(value)
-		return shortForm(fields, "call"), err
+		return shortForm(fields, wire.FieldCallObjectCall), err
 	case Require:
 		fields, err := e.fields(value)
 		return shortForm(fields, "that"), err

@@ -107,9 +107,9 @@ func (c *Client) Append(ctx context.Context, request Append) (Appended, error) {
 	if err != nil {
 		return Appended{}, err
 	}
-	events, _ := body["events"].([]any)
+	events, _ := body[wire.FieldAppendEventsEvents].([]any)
 	for at, event := range events {
-		event.(object)["id"] = cmp.Or(request.Events[at].ID, rand.Text())
+		event.(object)[wire.FieldNewEventID] = cmp.Or(request.Events[at].ID, rand.Text())
 	}
 	end := time.Now().Add(c.transport.Timeout)
 	backoff := transport.Backoff{Next: 25 * time.Millisecond, End: end}

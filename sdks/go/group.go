@@ -82,7 +82,7 @@ func (g *Group) Create(ctx context.Context, settings GroupSettings) error {
 		return err
 	}
 	if settings.KeyTag != "" {
-		body["key"] = object{"tag": settings.KeyTag}
+		body[wire.FieldGroupSettingsKey] = object{"tag": settings.KeyTag}
 	}
 	return g.client.send(ctx, "PUT", g.path, body, new(any))
 }
@@ -211,11 +211,11 @@ func (b *eventBatch) handle(ctx context.Context, sent time.Time) error {
 }
 
 func (b *eventBatch) keepLease(ctx context.Context, sent time.Time) {
-	lease := time.Duration(b.taken.LeaseTime) * time.Millisecond
+	lease := time.Duration(b.taken.LeaseMs) * time.Millisecond
 	expiry := time.AfterFunc(time.Until(sent.Add(lease)), b.loseLease)
 	defer expiry.Stop()
 	renew := renewal{
-		path: b.group.path + ":renew", body: object{"lease": b.taken.Lease}, lease: lease,
+		path: b.group.path + ":renew", body: wire.RenewEvents{Lease: b.taken.Lease}, lease: lease,
 		onRenewed: func(sent time.Time) { expiry.Reset(time.Until(sent.Add(lease))) },
 	}
 	if b.group.client.keepRenewing(ctx, renew, sent) {

@@ -190,7 +190,7 @@ func (r *KeyRun) serve(next http.Handler, w http.ResponseWriter, request *http.R
 	renewCtx, stopRenewing := context.WithCancel(detached)
 	defer stopRenewing()
 	go func() {
-		renew := renewal{path: r.path + ":renew", body: object{"owner": r.grant.Owner}}
+		renew := renewal{path: r.path + ":renew", body: wire.RenewKey{Owner: r.grant.Owner}}
 		renew.lease = r.lease()
 		r.isSuperseded.Store(r.client.keepRenewing(renewCtx, renew, time.Now()))
 	}()

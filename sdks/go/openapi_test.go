@@ -10,8 +10,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"handfast/internal/wire"
 )
 
 // The fields of the API that the SDK's types lack on purpose. Durations with units do too.
@@ -113,6 +111,7 @@ func (all apiSchemas) checkFields(t *testing.T, place string, typ reflect.Type, 
 	}
 }
 
+// The public types are written by hand, because they have types and tags of their own.
 func TestTypesAreThoseOfTheOpenAPIDocument(t *testing.T) {
 	text, err := os.ReadFile("../../docs/openapi.json")
 	var document struct{ Components struct{ Schemas apiSchemas } }
@@ -124,18 +123,6 @@ func TestTypesAreThoseOfTheOpenAPIDocument(t *testing.T) {
 		"Receipt": Receipt{}, "AbortReason": Reason{}, "AppendEvents": Append{},
 		"AppendedEvents": Appended{}, "GroupSettings": GroupSettings{},
 		"TakeCut": SnapshotRequest{},
-	}
-	for _, value := range []any{
-		wire.Transaction{}, wire.Problem{}, wire.SessionBranch{}, wire.CommitTransaction{},
-		wire.AbortTransaction{}, wire.SendSignal{}, wire.SendReply{}, wire.AcquireLock{},
-		wire.Lease{}, wire.Saga{}, wire.SagaLine{}, wire.TransactionPage{}, wire.Resource{},
-		wire.ClockTime{}, wire.WorkerPoll{}, wire.WorkerOrders{}, wire.TakeSessionLease{},
-		wire.SessionLease{}, wire.OpenLeased{}, wire.ReportDecided{}, wire.Defaults{},
-		wire.EventPage{}, wire.StreamPage{}, wire.TakeEvents{}, wire.TakenEvents{},
-		wire.EventsDone{}, wire.EventFailed{}, wire.ProjectionProgress{}, wire.Cut{},
-		wire.BeginKey{}, wire.KeyRun{}, wire.KeyReplay{}, wire.CheckpointKey{}, wire.CompleteKey{},
-	} {
-		types[reflect.TypeOf(value).Name()] = value
 	}
 	all := document.Components.Schemas
 	for name, value := range types {

@@ -89,13 +89,15 @@ func (o *opener) open(ctx context.Context, header http.Header) (isOpen bool, _ R
 	}
 	// With its own owner, a retry of this run is the same request, and another run is refused.
 	o.owner = rand.Text()
-	body["open"], body["owner"], body["joinable"] = true, o.owner, o.request.Ask.Resource == ""
+	body[wire.FieldBeginTransactionOpen] = true
+	body[wire.FieldBeginTransactionOwner] = o.owner
+	body[wire.FieldBeginTransactionJoinable] = o.request.Ask.Resource == ""
 	if len(o.request.Sessions) > 0 {
 		sessions := object{}
 		for _, resource := range o.request.Sessions {
 			sessions[resource] = resource
 		}
-		body["sessions"] = sessions
+		body[wire.FieldBeginTransactionSessions] = sessions
 	}
 	for _, branch := range o.request.Branches {
 		o.noteBranch(branch)

@@ -42,7 +42,7 @@ func (r Result) Rows(branch string) (sets []Rows, ok bool) {
 	}
 	results, ok := r.view.Results[branch]
 	for _, set := range results {
-		sets = append(sets, Rows(set))
+		sets = append(sets, Rows{Columns: set.Columns, Rows: set.Rows})
 	}
 	return sets, ok
 }

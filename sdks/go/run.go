@@ -176,7 +176,7 @@ func (c *Client) Cancel(ctx context.Context, gid, reason string) error {
 // CancelDelivery cancels a delayed delivery. It is safe to repeat. If the delivery may have left,
 // the error matches [ErrTooLate].
 func (c *Client) CancelDelivery(ctx context.Context, gid, branch string) (r Receipt, err error) {
-	err = c.send(ctx, "POST", pathOf(gid)+":cancel", object{"branch": branch}, &r)
+	err = c.send(ctx, "POST", pathOf(gid)+":cancel", wire.CancelDelivery{Branch: branch}, &r)
 	return r, err
 }
 
@@ -187,7 +187,7 @@ func (c *Client) run(
 	gid, response := c.postNamed(ctx, path, body, header, nodeTime)
 	seen, err := outcomeOfStart(path, gid, response)
 	// A snapshot read is not recorded: without its response it has failed, as a GET has.
-	if body["isolation"] == "snapshot" && seen.view == nil {
+	if body[wire.FieldBeginTransactionIsolation] == "snapshot" && seen.view == nil {
 		err = failureOf(response)
 	}
 	if err != nil {
@@ -202,7 +202,7 @@ func (c *Client) run(
 func (c *Client) start(
 	ctx context.Context, path string, body object, header http.Header, nodeTime time.Duration,
 ) (string, error) {
-	body["wait"] = "none"
+	body[wire.FieldBeginTransactionWait] = "none"
 	gid, response := c.postNamed(ctx, path, body, header, nodeTime)
 	seen, err := outcomeOfStart(path, gid, response)
 	if err == nil && !seen.isRunning() {
@@ -219,14 +219,14 @@ func (c *Client) postNamed(
 	request := transport.Request{
 		Method: "POST", Path: path, Body: body, Header: header, NodeTime: nodeTime,
 	}
-	if gid, ok := body["gid"].(string); ok {
+	if gid, ok := body[wire.FieldBeginTransactionGID].(string); ok {
 		return gid, c.transport.Do(ctx, request)
 	}
 	gid := rand.Text()
 	if prefix := c.gidPrefix.Load(); prefix != nil {
 		gid = *prefix + gid
 	}
-	body["gid"] = gid
+	body[wire.FieldBeginTransactionGID] = gid
 	response := c.transport.Do(ctx, request)
 	if response.Code() != "out_of_scope" || response.MayHaveArrived {
 		return gid, response
@@ -237,6 +237,6 @@ func (c *Client) postNamed(
 		return gid, response
 	}
 	c.gidPrefix.Store(&prefixes[0])
-	body["gid"] = prefixes[0] + rand.Text()
+	body[wire.FieldBeginTransactionGID] = prefixes[0] + rand.Text()
 	return c.postNamed(ctx, path, body, header, nodeTime)
 }

@@ -353,9 +353,9 @@ func (d *declaration) definition() (json.RawMessage, error) {
 			return nil, fmt.Errorf("%w, in `%s` of saga %s", err, branch.Name, d.label())
 		}
 	}
-	fields["branches"] = branches
+	fields[wire.FieldSagaDefinitionBranches] = branches
 	if defaults.OnExhausted != "" || defaults.ReleaseLocks != "" || len(defaults.Steps) > 0 {
-		fields["defaults"] = defaults
+		fields[wire.FieldSagaDefinitionDefaults] = defaults
 	}
 	return json.Marshal(fields)
 }

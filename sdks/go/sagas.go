@@ -162,7 +162,8 @@ func (s *Sagas) checkResources(ctx context.Context, c *Client, fresh []*declarat
 		return err
 	}
 	for _, d := range s.all {
-		if len(d.functions) == 0 || slices.Contains(known, wire.Resource{Name: d.resource()}) {
+		isOwn := func(resource wire.Resource) bool { return resource.Name == d.resource() }
+		if len(d.functions) == 0 || slices.ContainsFunc(known, isOwn) {
 			continue
 		}
 		const format = "saga %s has the Resource `%s`, which the node lacks or does not show"
@@ -210,7 +211,7 @@ func (s *sagaSet) compare(
 
 // isForDevelopment reports whether the node says that it replaces a changed version.
 func (c *Client) isForDevelopment(ctx context.Context) bool {
-	var login struct{ Dev bool }
+	var login wire.Identity
 	return c.send(ctx, "GET", "/v1/login", nil, &login) == nil && login.Dev
 }
 
@@ -258,14 +259,15 @@ func (s *sagaSet) unserved(
 		}
 	}
 	definition, err := readSaga(ctx, c, name, version)
-	branches, _ := definition["branches"].([]any)
+	branches, _ := definition[wire.FieldSagaDefinitionBranches].([]any)
 	for _, one := range branches {
 		branch, _ := one.(object)
-		step, _ := branch["name"].(string)
-		do, _ := branch["do"].(object)
+		step, _ := branch[wire.FieldBranchName].(string)
+		do, _ := branch[wire.FieldBranchDo].(object)
 		if slices.ContainsFunc(s.all, func(d *declaration) bool {
 			route := d.routeOf(name, version, step)
-			return branch["resource"] == d.resource() && do["call"] == route
+			return branch[wire.FieldBranchResource] == d.resource() &&
+				do[wire.FieldCallObjectCall] == route
 		}) {
 			runs.Steps = append(runs.Steps, step)
 		}

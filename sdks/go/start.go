@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+
+	"handfast/internal/wire"
 )
 
 // startBody stays typed until it is encoded, because only the encoder knows whether it is in a
@@ -27,18 +29,18 @@ func (e encoder) start(run startBody) (any, error) {
 	if run.Ack != "" {
 		return nil, errors.New("nothing waits for the started run: remove Ack")
 	}
-	body := object{"gid": run.GID}
+	body := object{wire.FieldRunSagaGID: run.GID}
 	if e.isDefinition {
-		body["gid"] = Template(run.GID)
+		body[wire.FieldRunSagaGID] = Template(run.GID)
 	}
 	if run.Input != nil {
-		body["input"] = run.Input
+		body[wire.FieldRunSagaInput] = run.Input
 	}
 	if run.Version != 0 {
-		body["version"] = run.Version
+		body[wire.FieldRunSagaVersion] = run.Version
 	}
 	if !run.Labels.isEmpty() {
-		body["labels"] = run.Labels
+		body[wire.FieldRunSagaLabels] = run.Labels
 	}
 	return exactTree(body, true)
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"slices"
+
+	"handfast/internal/wire"
 )
 
 // Append appends events if and only if the transaction commits.
@@ -60,9 +62,9 @@ func (tx *Tx) sendAppends(ctx context.Context) error {
 			if branch.Fence = cmp.Or(branch.Fence, fence); branch.Fence != fence {
 				return mistake("the appends of a block have different fences: use one Fence")
 			}
-			body["fence"] = next.body["fence"]
+			body[wire.FieldBranchFence] = next.body[wire.FieldBranchFence]
 		}
-		for _, field := range []string{"events", "checks"} {
+		for _, field := range []string{wire.FieldBranchEvents, wire.FieldBranchChecks} {
 			earlier, _ := body[field].([]any)
 			if later, _ := next.body[field].([]any); len(later) > 0 {
 				body[field] = append(earlier, later...)

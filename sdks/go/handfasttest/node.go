@@ -167,7 +167,7 @@ func (n *Node) Advance(ctx context.Context, by time.Duration) error {
 }
 
 func (n *Node) advance(ctx context.Context, by time.Duration) (clock wire.ClockTime, _ error) {
-	body := map[string]int64{"by_ms": by.Milliseconds()}
+	body := wire.AdvanceClock{By: by.Milliseconds()}
 	// One attempt, because a second would skip twice.
 	request := transport.Request{
 		Method: "POST", Path: "/v1/clock:advance", Body: body,
