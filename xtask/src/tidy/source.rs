@@ -28,7 +28,7 @@ pub fn check(file: &File, findings: &mut Vec<String>) {
         lengths(file, findings);
         log_lines(file, findings);
     }
-    if file.is("java") || file.is("go") && !file.text.starts_with("// Code generated ") {
+    if (file.is("java") || file.is("go")) && !file.text.starts_with("// Code generated ") {
         lengths(file, findings);
     }
     if ["rs", "go", "java", "toml", "sh"].iter().any(|kind| file.is(kind))

@@ -2,6 +2,7 @@ package dev.handfast;
 
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 import java.util.Map;
 import java.util.Optional;
 
@@ -24,10 +25,13 @@ public final class AbortedException extends HandfastException {
             + (cause == null ? "" : " (" + cause + ")"),
         cause);
     this.gid = gid;
-    code = reason.text("code");
-    branch = reason.get("branch") instanceof String name ? name : null;
-    body = reason.get("body") == null ? null : Json.write(reason.get("body"));
-    retryable = hasConflict || reason.flag("retryable");
+    code = reason.text(Wire.AbortReason.CODE);
+    branch = reason.get(Wire.AbortReason.BRANCH) instanceof String name ? name : null;
+    body =
+        reason.get(Wire.AbortReason.BODY) == null
+            ? null
+            : Json.write(reason.get(Wire.AbortReason.BODY));
+    retryable = hasConflict || reason.flag(Wire.AbortReason.RETRYABLE);
   }
 
   /** For a block that did not run, because its gid had aborted before. */
@@ -46,18 +50,24 @@ public final class AbortedException extends HandfastException {
 
   /** The node's cure for `own_deadlock` speaks of branches, which a caller never declares. */
   private static String describe(JsonObject reason) {
-    if (!reason.text("code").equals("own_deadlock")) {
-      return ProblemException.withCure(reason.text("message"), reason.text("cure"));
+    if (!reason.text(Wire.AbortReason.CODE).equals("own_deadlock")) {
+      return ProblemException.withCure(
+          reason.text(Wire.AbortReason.MESSAGE), reason.text(Wire.AbortReason.CURE));
     }
     return ProblemException.withCure(
-        reason.text("message") + " (`own_deadlock`)",
+        reason.text(Wire.AbortReason.MESSAGE) + " (`own_deadlock`)",
         "Put the statements that access this row or table into one branch. Each call to a service"
             + " has branches of its own, so do that work in one call.");
   }
 
   /** For an abort that is certain, although the node has not confirmed it. */
   static AbortedException unconfirmed(String gid, Throwable cause) {
-    Map<String, Object> reason = Map.of("code", "caller_abort", "message", "the node will end it");
+    Map<String, Object> reason =
+        Map.of(
+            Wire.AbortReason.CODE,
+            "caller_abort",
+            Wire.AbortReason.MESSAGE,
+            "the node will end it");
     return new AbortedException(gid, new JsonObject(reason), false, cause);
   }
 

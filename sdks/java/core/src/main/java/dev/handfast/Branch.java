@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Wire;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
@@ -52,7 +53,7 @@ public final class Branch extends Fields {
    * branches append in any order.
    */
   public static Branch events(String name, NewEvent... events) {
-    return new Branch(prepare(name, "events").plus("events", List.of(events)));
+    return new Branch(prepare(name, "events").plus(Wire.Branch.EVENTS, List.of(events)));
   }
 
   /** A wait for a signal or a time. */
@@ -62,145 +63,156 @@ public final class Branch extends Fields {
 
   /** The predecessors. With none, the branch starts at once, and a delivery at the decision. */
   public Branch after(String... names) {
-    return new Branch(plus("after", List.of(names)));
+    return new Branch(plus(Wire.Branch.AFTER, List.of(names)));
   }
 
   /** The API's {@code if}: the branch is skipped unless the expression is true. */
   public Branch onlyIf(String expression) {
-    return new Branch(plus("if", expression));
+    return new Branch(plus(Wire.Branch.IF, expression));
   }
 
   /** Aborts the transaction unless the expression is true. */
   public Branch require(String expression) {
-    return new Branch(plus("require", expression));
+    return new Branch(plus(Wire.Branch.REQUIRE, expression));
   }
 
   /** Aborts the transaction with this reason unless the expression is true. */
   public Branch require(String expression, String reason) {
-    return new Branch(plus("require", Map.of("that", expression, "reason", reason)));
+    return new Branch(
+        plus(
+            Wire.Branch.REQUIRE,
+            Map.of(Wire.Require.THAT, expression, Wire.Require.REASON, reason)));
   }
 
   /** Runs the branch for each item of a list. */
   public Branch forEach(String expression) {
-    return new Branch(plus("for_each", expression));
+    return new Branch(plus(Wire.Branch.FOR_EACH, expression));
   }
 
   /** How many items run at the same time. */
   public Branch atOnce(int items) {
-    return new Branch(plus("at_once", items));
+    return new Branch(plus(Wire.Branch.AT_ONCE, items));
   }
 
   /** The statements of a branch that prepares. */
   public Branch sql(Sql... statements) {
-    return new Branch(plus("sql", List.of(statements)));
+    return new Branch(plus(Wire.Branch.SQL, List.of(statements)));
   }
 
   /** The operations at a shard, as JSON values. */
   public Branch keys(Object... operations) {
-    return new Branch(plus("keys", List.of(operations)));
+    return new Branch(plus(Wire.Branch.KEYS, List.of(operations)));
   }
 
   /** Aborts the transaction unless the one stream of the branch's events is in this state. */
   public Branch expect(Expect state) {
-    return new Branch(plus("expect", state.value));
+    return new Branch(plus(Wire.Branch.EXPECT, state.value));
   }
 
   /** Adds a condition like {@link #expect}, for any stream. */
   public Branch check(CharSequence stream, Expect state) {
-    List<StreamCheck> checks = new ArrayList<>(list("checks", StreamCheck.class));
+    List<StreamCheck> checks = new ArrayList<>(list(Wire.Branch.CHECKS, StreamCheck.class));
     checks.add(new StreamCheck(stream, state));
-    return new Branch(plus("checks", checks));
+    return new Branch(plus(Wire.Branch.CHECKS, checks));
   }
 
   private static final class StreamCheck extends Fields {
     StreamCheck(CharSequence stream, Expect state) {
-      super(Map.of("stream", NewEvent.nameOf(stream), "expect", state.value));
+      super(
+          Map.of(
+              Wire.StreamCheck.STREAM,
+              NewEvent.nameOf(stream),
+              Wire.StreamCheck.EXPECT,
+              state.value));
     }
   }
 
   /** The isolation level of the statements. */
   public Branch isolation(String level) {
-    return new Branch(plus("isolation", level));
+    return new Branch(plus(Wire.Branch.ISOLATION, level));
   }
 
   /** The time for each statement. */
   public Branch statementTimeout(Duration timeout) {
-    return new Branch(plus("statement_timeout_ms", timeout));
+    return new Branch(plus(Wire.Branch.STATEMENT_TIMEOUT_MS, timeout));
   }
 
   /** How long a statement waits for a row. */
   public Branch lockTimeout(Duration timeout) {
-    return new Branch(plus("lock_timeout_ms", timeout));
+    return new Branch(plus(Wire.Branch.LOCK_TIMEOUT_MS, timeout));
   }
 
   /** Refuses the branch if its participant has seen a newer token of the lock. */
   public Branch fence(Fence fence) {
-    return new Branch(plus("fence", Map.of("lock", fence.lock(), "token", fence.token())));
+    return new Branch(
+        plus(
+            Wire.Branch.FENCE,
+            Map.of(Wire.Fence.LOCK, fence.lock(), Wire.Fence.TOKEN, fence.token())));
   }
 
   /** The API's {@code do}: what a step or a delivery does. */
   public Branch action(Call call) {
-    return new Branch(plus("do", call));
+    return new Branch(plus(Wire.Branch.DO, call));
   }
 
   /** What undoes a step. */
   public Branch undo(Call call) {
-    return new Branch(plus("undo", call));
+    return new Branch(plus(Wire.Branch.UNDO, call));
   }
 
   /** The API's {@code try}: what makes a reservation. */
   public Branch reserve(Call call) {
-    return new Branch(plus("try", call));
+    return new Branch(plus(Wire.Branch.TRY, call));
   }
 
   /** What confirms a reservation. */
   public Branch confirm(Call call) {
-    return new Branch(plus("confirm", call));
+    return new Branch(plus(Wire.Branch.CONFIRM, call));
   }
 
   /** What cancels a reservation. */
   public Branch cancel(Call call) {
-    return new Branch(plus("cancel", call));
+    return new Branch(plus(Wire.Branch.CANCEL, call));
   }
 
   /** The schedule of the calls. */
   public Branch retry(Retry schedule) {
-    return new Branch(plus("retry", schedule));
+    return new Branch(plus(Wire.Branch.RETRY, schedule));
   }
 
   /** The schedule of the undo's calls. */
   public Branch undoRetry(Retry schedule) {
-    return new Branch(plus("undo_retry", schedule));
+    return new Branch(plus(Wire.Branch.UNDO_RETRY, schedule));
   }
 
   /** What the service's responses mean. */
   public Branch responses(Responses rules) {
-    return new Branch(plus("responses", rules));
+    return new Branch(plus(Wire.Branch.RESPONSES, rules));
   }
 
   /** Asks for the result of a job that the step has started. */
   public Branch poll(Poll poll) {
-    return new Branch(plus("poll", poll));
+    return new Branch(plus(Wire.Branch.POLL, poll));
   }
 
   /** How long a step that answers later may take. */
   public Branch replyWithin(Duration time) {
-    return new Branch(plus("reply_within_ms", time));
+    return new Branch(plus(Wire.Branch.REPLY_WITHIN_MS, time));
   }
 
   /** An undo that does not find its object has succeeded. */
   public Branch absentIsUndone() {
-    return new Branch(plus("absent_is_undone", true));
+    return new Branch(plus(Wire.Branch.ABSENT_IS_UNDONE, true));
   }
 
   /** The step cannot be undone, so its success decides the commit. */
   public Branch noReturn() {
-    return new Branch(plus("no_return", true));
+    return new Branch(plus(Wire.Branch.NO_RETURN, true));
   }
 
   /** {@code abort} or {@code continue}. */
   public Branch onRefusal(String choice) {
-    return new Branch(plus("on_refusal", choice));
+    return new Branch(plus(Wire.Branch.ON_REFUSAL, choice));
   }
 
   /** What follows the step's refusal. */
@@ -213,101 +225,102 @@ public final class Branch extends Fields {
     if (!isStep()) {
       throw new IllegalArgumentException("`" + name() + "` is no step: remove its onExhausted");
     }
-    return new Branch(plus("on_exhausted", choice.name().toLowerCase(Locale.ROOT)));
+    return new Branch(plus(Wire.Branch.ON_EXHAUSTED, choice.name().toLowerCase(Locale.ROOT)));
   }
 
   /** What an undo does that lacks its step's output: {@code wait} or {@code continue}. */
   public Branch withoutOutput(String choice) {
-    return new Branch(plus("without_output", choice));
+    return new Branch(plus(Wire.Branch.WITHOUT_OUTPUT, choice));
   }
 
   /** The API's {@code compensation}. */
   public Branch compensation(String choice) {
-    return new Branch(plus("compensation", choice));
+    return new Branch(plus(Wire.Branch.COMPENSATION, choice));
   }
 
   /** The message of a delivery. */
   public Branch message(Message message) {
-    return new Branch(plus("message", message));
+    return new Branch(plus(Wire.Branch.MESSAGE, message));
   }
 
   /** With {@code aborted}, a delivery is sent after an abort instead. */
   public Branch when(String outcome) {
-    return new Branch(plus("when", outcome));
+    return new Branch(plus(Wire.Branch.WHEN, outcome));
   }
 
   /** Deliveries with the same key arrive in order. In a saga, it can be a template. */
   public Branch orderKey(CharSequence key) {
-    return new Branch(plus("order_key", new WithTemplatesInSagas(Objects.requireNonNull(key))));
+    return new Branch(
+        plus(Wire.Branch.ORDER_KEY, new WithTemplatesInSagas(Objects.requireNonNull(key))));
   }
 
   /** The signal that ends a wait. */
   public Branch signal(String name) {
-    return new Branch(plus("signal", name));
+    return new Branch(plus(Wire.Branch.SIGNAL, name));
   }
 
   /** The signals of which any ends a wait. */
   public Branch signals(String... names) {
-    return new Branch(plus("signals", List.of(names)));
+    return new Branch(plus(Wire.Branch.SIGNALS, List.of(names)));
   }
 
   /** A signal for which the expression is false does not end the wait. */
   public Branch accept(String expression) {
-    return new Branch(plus("accept", expression));
+    return new Branch(plus(Wire.Branch.ACCEPT, expression));
   }
 
   /** How long a wait for a signal lasts. */
   public Branch within(Duration time) {
-    return new Branch(plus("within_ms", time));
+    return new Branch(plus(Wire.Branch.WITHIN_MS, time));
   }
 
   /** How long a wait lasts, or a delivery is held back. */
   public Branch delay(Duration time) {
-    return new Branch(plus("delay_ms", time));
+    return new Branch(plus(Wire.Branch.DELAY_MS, time));
   }
 
   /** When a wait ends, or a delivery is sent. */
   public Branch until(Instant time) {
-    return new Branch(plus("until", time.toString()));
+    return new Branch(plus(Wire.Branch.UNTIL, time.toString()));
   }
 
   /** When a wait ends, or a delivery is sent, from an input or output. */
   public Branch until(Template time) {
-    return new Branch(plus("until", text(time)));
+    return new Branch(plus(Wire.Branch.UNTIL, text(time)));
   }
 
   /** {@code abort} or {@code continue}. */
   public Branch onTimeout(String choice) {
-    return new Branch(plus("on_timeout", choice));
+    return new Branch(plus(Wire.Branch.ON_TIMEOUT, choice));
   }
 
   /** The name of the branch. */
   public String name() {
-    return (String) fields.get("name");
+    return (String) fields.get(Wire.Branch.NAME);
   }
 
   private static Branch of(String kind, String name) {
-    return new Branch(Map.of("kind", kind, "name", name));
+    return new Branch(Map.of(Wire.Branch.KIND, kind, Wire.Branch.NAME, name));
   }
 
   private Branch at(String resource) {
-    return new Branch(plus("resource", resource));
+    return new Branch(plus(Wire.Branch.RESOURCE, resource));
   }
 
   boolean isStep() {
-    return fields.get("kind").equals("step");
+    return fields.get(Wire.Branch.KIND).equals("step");
   }
 
   boolean runsAtOnce() {
-    return isStep() || fields.get("kind").equals("wait");
+    return isStep() || fields.get(Wire.Branch.KIND).equals("wait");
   }
 
   boolean isForAbort() {
-    return "aborted".equals(fields.get("when"));
+    return "aborted".equals(fields.get(Wire.Branch.WHEN));
   }
 
   boolean hasSql() {
-    return fields.containsKey("sql");
+    return fields.containsKey(Wire.Branch.SQL);
   }
 
   /** The longest time for which the node holds back a response for this branch. */
@@ -316,13 +329,13 @@ public final class Branch extends Fields {
       return runsAtOnce() ? SHORT_WAIT : Duration.ZERO;
     }
     Duration calls =
-        fields.get("retry") instanceof Retry retry
-            ? retry.duration("within_ms", DEFAULT_STEP)
+        fields.get(Wire.Branch.RETRY) instanceof Retry retry
+            ? retry.duration(Wire.Retry.WITHIN_MS, DEFAULT_STEP)
             : DEFAULT_STEP;
     Duration polls =
-        fields.get("poll") instanceof Poll poll
-            ? poll.duration("within_ms", DEFAULT_POLL)
+        fields.get(Wire.Branch.POLL) instanceof Poll poll
+            ? poll.duration(Wire.Poll.WITHIN_MS, DEFAULT_POLL)
             : Duration.ZERO;
-    return calls.plus(polls).plus(duration("reply_within_ms", Duration.ZERO));
+    return calls.plus(polls).plus(duration(Wire.Branch.REPLY_WITHIN_MS, Duration.ZERO));
   }
 }

@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Wire;
 import java.util.List;
 import java.util.Map;
 
@@ -14,17 +15,17 @@ public final class Call extends Fields {
 
   /** A request, with the method and the path, such as {@code POST /charges}. */
   public static Call of(CharSequence route) {
-    return new Call(Map.of("call", text(route)));
+    return new Call(Map.of(Wire.CallObject.CALL, text(route)));
   }
 
   /** Statements, which commit together. */
   public static Call sql(Sql... statements) {
-    return new Call(Map.of("sql", List.of(statements)));
+    return new Call(Map.of(Wire.CallObject.SQL, List.of(statements)));
   }
 
   /** A command for a broker. */
   public static Call message(Message command) {
-    return new Call(Map.of("message", command));
+    return new Call(Map.of(Wire.CallObject.MESSAGE, command));
   }
 
   /** Adds a header. */
@@ -36,11 +37,11 @@ public final class Call extends Fields {
    * The body, as JSON. Its strings are text, and it can have a {@link Template} in place of any.
    */
   public Call body(Object body) {
-    return new Call(plus("body", new WithTemplates(body)));
+    return new Call(plus(Wire.CallObject.BODY, new WithTemplates(body)));
   }
 
   /** What the service's responses to this call mean. */
   public Call responses(Responses rules) {
-    return new Call(plus("responses", rules));
+    return new Call(plus(Wire.CallObject.RESPONSES, rules));
   }
 }

@@ -1,6 +1,7 @@
 package dev.handfast;
 
 import dev.handfast.internal.Json;
+import dev.handfast.internal.Wire;
 import java.util.Map;
 
 /**
@@ -22,15 +23,15 @@ public final class CallRefusedException extends HandfastException {
     body =
         Json.write(
             Map.of(
-                "type",
+                Wire.Problem.TYPE,
                 "about:blank",
-                "status",
+                Wire.Problem.STATUS,
                 status,
-                "code",
+                Wire.Problem.CODE,
                 code,
-                "title",
+                Wire.Problem.TITLE,
                 title,
-                "detail",
+                Wire.Problem.DETAIL,
                 detail));
   }
 

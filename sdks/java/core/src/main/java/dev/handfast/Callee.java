@@ -2,6 +2,7 @@ package dev.handfast;
 
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
+import dev.handfast.internal.Wire;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -82,9 +83,9 @@ final class Callee implements Member {
   @Override
   public String add(Branch branch, Map<String, Object> body) {
     String name = call + ":" + branch.name();
-    body.put("name", name);
-    if (body.get("after") instanceof List<?> after) {
-      body.put("after", after.stream().map(earlier -> call + ":" + earlier).toList());
+    body.put(Wire.Branch.NAME, name);
+    if (body.get(Wire.Branch.AFTER) instanceof List<?> after) {
+      body.put(Wire.Branch.AFTER, after.stream().map(earlier -> call + ":" + earlier).toList());
     }
     post(name, body);
     return "null";
@@ -154,9 +155,12 @@ final class Callee implements Member {
     String code = response.code();
     if (code.equals("bad_ticket") || code.equals(REPEATED)) {
       return new CallRefusedException(
-          response.status(), code, problem.text("title"), problem.text("detail"));
+          response.status(),
+          code,
+          problem.text(Wire.Problem.TITLE),
+          problem.text(Wire.Problem.DETAIL));
     } else if (code.equals("wrong_state")
-        || (problem != null && problem.object("transaction") != null)) {
+        || (problem != null && problem.object(Wire.Problem.TRANSACTION) != null)) {
       return new CallRefusedException(
           409,
           "late_call",

@@ -4,6 +4,7 @@ import dev.handfast.internal.Interrupts;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.LocalTransaction;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -24,14 +25,15 @@ public final class Cut implements AutoCloseable {
 
   Cut(Transport transport, List<String> resources) {
     this.transport = transport;
-    NodeRequest request = NodeRequest.of("POST", "/v1/cuts", Map.of("resources", resources));
+    NodeRequest request =
+        NodeRequest.of("POST", "/v1/cuts", Map.of(Wire.TakeCut.RESOURCES, resources));
     // A cut changes no data, so without its response it has failed, as a GET has.
     this.cut = NodeCalls.decode(transport.send(request.nodeTime(Request.DEFAULT_VOTES)), "GET");
   }
 
   /** Borrows a connection that reads the cut, until the cut is closed. */
   public Connection join(String resource, DataSource pool) throws SQLException {
-    List<String> begin = at(resource).texts("begin");
+    List<String> begin = at(resource).texts(Wire.CutResource.BEGIN);
     if (begin.isEmpty()) {
       throw new IllegalArgumentException("`" + resource + "` is no database: use `position`");
     }
@@ -56,11 +58,11 @@ public final class Cut implements AutoCloseable {
 
   /** The position of the last event in the cut, or 0. The cut must include {@code events}. */
   public long position() {
-    return at("events").number("position");
+    return at("events").number(Wire.CutResource.POSITION);
   }
 
   private JsonObject at(String resource) {
-    JsonObject found = cut.object("resources").object(resource);
+    JsonObject found = cut.object(Wire.Cut.RESOURCES).object(resource);
     if (isClosed) {
       throw new IllegalStateException("the cut is closed");
     } else if (found == null) {
@@ -77,7 +79,7 @@ public final class Cut implements AutoCloseable {
     }
     isClosed = true;
     joined.forEach(LocalTransaction::close);
-    String path = "/v1/cuts/" + Transport.escape(cut.text("id"));
+    String path = "/v1/cuts/" + Transport.escape(cut.text(Wire.Cut.ID));
     NodeRequest release = NodeRequest.of("DELETE", path, null).timeout(Transport.ONE_ROUND);
     Interrupts.deferred(() -> transport.send(release));
   }

@@ -2,6 +2,7 @@ package dev.handfast;
 
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -69,7 +70,14 @@ final class DecisionReports {
       decided = unsent;
       unsent = new HashMap<>();
     }
-    Object body = Map.of("gid_prefix", gidPrefix, "secret", secret, "decided", decided);
+    Object body =
+        Map.of(
+            Wire.ReportDecided.GID_PREFIX,
+            gidPrefix,
+            Wire.ReportDecided.SECRET,
+            secret,
+            Wire.ReportDecided.DECIDED,
+            decided);
     transport.send(NodeRequest.of("POST", SessionLease.PATH + ":report", body).timeout(timeout));
     return true;
   }

@@ -2,6 +2,7 @@ package dev.handfast;
 
 import dev.handfast.internal.Durations;
 import dev.handfast.internal.Json;
+import dev.handfast.internal.Wire;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.time.Duration;
@@ -24,7 +25,7 @@ import java.util.UUID;
  */
 record Encoder(JsonCodec codec, boolean isDefinition) {
   Map<String, Object> encode(Fields part) {
-    if (!isDefinition && part.fields.containsKey("on_exhausted")) {
+    if (!isDefinition && part.fields.containsKey(Wire.Branch.ON_EXHAUSTED)) {
       throw new IllegalArgumentException(
           "onExhausted is only for the steps of a Saga: remove it, or declare a saga");
     }
@@ -43,7 +44,9 @@ record Encoder(JsonCodec codec, boolean isDefinition) {
   private Object value(Object value, boolean isInCall) {
     if (value instanceof Fields part) {
       Map<String, Object> tree = encode(part);
-      return part instanceof Call && tree.keySet().equals(Set.of("call")) ? tree.get("call") : tree;
+      return part instanceof Call && tree.keySet().equals(Set.of(Wire.CallObject.CALL))
+          ? tree.get(Wire.CallObject.CALL)
+          : tree;
     } else if (value instanceof Duration duration) {
       if (duration.isNegative()) {
         throw new IllegalArgumentException("a duration cannot be negative");

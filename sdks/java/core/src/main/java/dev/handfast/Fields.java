@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Wire;
 import java.time.Duration;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -36,19 +37,20 @@ abstract class Fields {
 
   final Map<String, Object> plusHeader(String name, CharSequence value) {
     Map<Object, Object> headers = new LinkedHashMap<>();
-    if (fields.get("headers") instanceof WithTemplates earlier) {
+    if (fields.get(Wire.CallObject.HEADERS) instanceof WithTemplates earlier) {
       headers.putAll((Map<?, ?>) earlier.value());
     }
     headers.put(name, Objects.requireNonNull(value, name));
-    return plus("headers", new WithTemplates(headers));
+    return plus(Wire.CallObject.HEADERS, new WithTemplates(headers));
   }
 
   /** Null becomes the empty text, for which the node leaves the label out. */
   final Map<String, Object> plusLabel(String name, String text) {
     Map<Object, Object> labels =
-        new LinkedHashMap<>((Map<?, ?>) fields.getOrDefault("labels", Map.of()));
+        new LinkedHashMap<>(
+            (Map<?, ?>) fields.getOrDefault(Wire.BeginTransaction.LABELS, Map.of()));
     labels.put(Objects.requireNonNull(name, "name"), Objects.requireNonNullElse(text, ""));
-    return plus("labels", labels);
+    return plus(Wire.BeginTransaction.LABELS, labels);
   }
 
   static WithTemplates text(CharSequence text) {

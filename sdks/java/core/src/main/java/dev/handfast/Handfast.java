@@ -7,6 +7,7 @@ import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Trace;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.net.http.HttpClient;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -90,7 +91,7 @@ public final class Handfast {
    * @param attempts how often this caller runs the block at most
    */
   public Result retry(Request request, int attempts, Block block) {
-    if (!(request.fields.get("gid") instanceof String key) || attempts < 1) {
+    if (!(request.fields.get(Wire.BeginTransaction.GID) instanceof String key) || attempts < 1) {
       throw new IllegalArgumentException(
           "retry needs a gid, such as an order's id, and 1 or more attempts");
     }
@@ -148,8 +149,9 @@ public final class Handfast {
     JsonObject page = response.isSuccess() ? JsonObject.parse(response.body()) : null;
     int latest = from;
     // Without the list, the caller only takes longer.
-    for (JsonObject line : page == null ? List.<JsonObject>of() : page.objects("transactions")) {
-      String gid = line.text("gid");
+    for (JsonObject line :
+        page == null ? List.<JsonObject>of() : page.objects(Wire.TransactionPage.TRANSACTIONS)) {
+      String gid = line.text(Wire.TransactionLine.GID);
       String digits = gid.substring(Math.min(prefix.length(), gid.length()));
       if (digits.matches("[0-9]{1,4}")
           && Names.gidOfTry(key, Integer.parseInt(digits)).equals(gid)) {
@@ -278,8 +280,8 @@ public final class Handfast {
    * @throws ProblemException with the code {@code too_late} if the run no longer waits for it
    */
   public Receipt signal(String gid, String name, @Nullable Object data) {
-    Map<String, Object> body = new HashMap<>(Map.of("name", name));
-    body.put("data", Json.parse(Values.wholeJson(codec, data)));
+    Map<String, Object> body = new HashMap<>(Map.of(Wire.SendSignal.NAME, name));
+    body.put(Wire.SendSignal.DATA, Json.parse(Values.wholeJson(codec, data)));
     return command(gid, ":signal", body);
   }
 
@@ -292,7 +294,10 @@ public final class Handfast {
    */
   public void cancel(String gid, String reason) {
     Response response =
-        calls.post(NodeCalls.pathOf(gid) + ":abort", Map.of("reason", reason), Duration.ZERO);
+        calls.post(
+            NodeCalls.pathOf(gid) + ":abort",
+            Map.of(Wire.AbortTransaction.REASON, reason),
+            Duration.ZERO);
     if (Outcome.of(gid, response).isAborted()) {
       return;
     }
@@ -308,17 +313,17 @@ public final class Handfast {
    * @throws ProblemException with the code {@code too_late} if the delivery may have left
    */
   public Receipt cancelDelivery(String gid, String branch) {
-    return command(gid, ":cancel", Map.of("branch", branch));
+    return command(gid, ":cancel", Map.of(Wire.CancelDelivery.BRANCH, branch));
   }
 
   private Receipt command(String gid, String verb, Object body) {
     JsonObject receipt =
         NodeCalls.decode(calls.post(NodeCalls.pathOf(gid) + verb, body, Duration.ZERO), "POST");
     return new Receipt(
-        receipt.text("gid"),
-        receipt.text("branch"),
-        receipt.text("status"),
-        receipt.flag("differs"));
+        receipt.text(Wire.Receipt.GID),
+        receipt.text(Wire.Receipt.BRANCH),
+        receipt.text(Wire.Receipt.STATUS),
+        receipt.flag(Wire.Receipt.DIFFERS));
   }
 
   Map<String, Object> encode(Fields part) {
@@ -336,8 +341,10 @@ public final class Handfast {
       String path, Map<String, String> headers, Map<String, Object> body, Duration nodeTime) {
     long began = System.nanoTime();
     Response response = calls.postNamed(path, headers, body, nodeTime);
-    Outcome seen = Outcome.ofStart(path, (String) body.get("gid"), response).unlessRefused();
-    if (seen.view() == null && "snapshot".equals(body.get("isolation"))) {
+    Outcome seen =
+        Outcome.ofStart(path, (String) body.get(Wire.BeginTransaction.GID), response)
+            .unlessRefused();
+    if (seen.view() == null && "snapshot".equals(body.get(Wire.BeginTransaction.ISOLATION))) {
       // A snapshot read is not recorded: without its response it has failed, as a GET has.
       throw Outcome.failureOf(response);
     } else if (seen.isRunning()) {
@@ -350,9 +357,11 @@ public final class Handfast {
 
   private String start(
       String path, Map<String, String> headers, Map<String, Object> body, Duration nodeTime) {
-    body.put("wait", "none");
+    body.put(Wire.BeginTransaction.WAIT, "none");
     Response response = calls.postNamed(path, headers, body, nodeTime);
-    Outcome seen = Outcome.ofStart(path, (String) body.get("gid"), response).unlessRefused();
+    Outcome seen =
+        Outcome.ofStart(path, (String) body.get(Wire.BeginTransaction.GID), response)
+            .unlessRefused();
     return seen.isRunning() ? seen.gid() : seen.result(false, codec).gid();
   }
 

@@ -4,6 +4,7 @@ import dev.handfast.internal.Internals;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import dev.handfast.internal.jdbc.BorrowedConnection;
 import dev.handfast.internal.jdbc.Guard;
 import java.sql.Connection;
@@ -92,13 +93,13 @@ final class InternalAccess extends Internals {
     List<Object> trees = new ArrayList<>();
     for (NewEvent event : events) {
       Map<String, Object> tree = encodeEvent(event, codec);
-      tree.putIfAbsent("id", event.generatedId());
+      tree.putIfAbsent(Wire.NewEvent.ID, event.generatedId());
       trees.add(tree);
     }
     // The node takes an expectation only if all events are for one stream.
     return state == Expect.ANY
-        ? Map.of("events", trees)
-        : Map.of("events", trees, "expect", state.value);
+        ? Map.of(Wire.AppendEvents.EVENTS, trees)
+        : Map.of(Wire.AppendEvents.EVENTS, trees, Wire.AppendEvents.EXPECT, state.value);
   }
 
   @Override

@@ -4,6 +4,7 @@ import dev.handfast.internal.Interrupts;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
@@ -122,10 +123,10 @@ final class LeaseSlot {
   private Map<String, Object> body() {
     Map<String, Object> body = new HashMap<>();
     // The empty list leaves the choice to the node's configuration.
-    body.put("resources", List.of());
-    body.put("deadline_ms", key.deadlineSeconds() * 1000);
+    body.put(Wire.TakeSessionLease.RESOURCES, List.of());
+    body.put(Wire.TakeSessionLease.DEADLINE_MS, key.deadlineSeconds() * 1000);
     if (key.local() != null) {
-      body.put("local", key.local());
+      body.put(Wire.TakeSessionLease.LOCAL, key.local());
     }
     return body;
   }

@@ -4,6 +4,7 @@ import dev.handfast.internal.Backoff;
 import dev.handfast.internal.Interrupts;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
+import dev.handfast.internal.Wire;
 import dev.handfast.internal.jdbc.SqlErrors;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -86,7 +87,13 @@ final class LeasedBlock {
     turn.lock();
     try {
       takesSessions = false;
-      return Map.of("secret", lease.secret, "deadline", deadline, "sessions", branches());
+      return Map.of(
+          Wire.LeasedWork.SECRET,
+          lease.secret,
+          Wire.LeasedWork.DEADLINE,
+          deadline,
+          Wire.LeasedWork.SESSIONS,
+          branches());
     } finally {
       turn.unlock();
     }
@@ -124,7 +131,11 @@ final class LeasedBlock {
       throw failure;
     } else if (failure == null && (second == null || second.commit())) {
       lease.reports.add(first.resource, number);
-      return new Result(gid, false, new JsonObject(Map.of("branches", branches())), client.codec());
+      return new Result(
+          gid,
+          false,
+          new JsonObject(Map.of(Wire.Transaction.BRANCHES, branches())),
+          client.codec());
     }
     if (failure != null) {
       lease.drop();
@@ -149,8 +160,9 @@ final class LeasedBlock {
   /** A refusal of this request says nothing about the transaction. */
   private Outcome askForDecision(NodeCalls calls, Duration nodeTime) {
     Map<String, Object> work = new HashMap<>(work());
-    work.put("is_decide_sent", true);
-    Object body = Map.of("ack", "applied", "leased", work);
+    work.put(Wire.LeasedWork.IS_DECIDE_SENT, true);
+    Object body =
+        Map.of(Wire.CommitTransaction.ACK, "applied", Wire.CommitTransaction.LEASED, work);
     String path = NodeCalls.pathOf(gid) + ":commit";
     Backoff backoff = new Backoff(Duration.ofMillis(50), calls.transport.timeout());
     while (true) {

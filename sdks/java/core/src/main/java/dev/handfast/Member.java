@@ -2,6 +2,7 @@ package dev.handfast;
 
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
+import dev.handfast.internal.Wire;
 import java.sql.SQLException;
 import java.util.Map;
 
@@ -48,13 +49,19 @@ interface Member {
   }
 
   static Map<String, Object> sessionBranch(String name, String resource) {
-    return Map.of("name", name, "resource", resource, "kind", "session");
+    return Map.of(
+        Wire.SessionBranch.NAME,
+        name,
+        Wire.SessionBranch.RESOURCE,
+        resource,
+        Wire.SessionBranch.KIND,
+        "session");
   }
 
   /** The statements in the response to a session's branch, or null. */
   static SessionStatements sessionIn(Response response) {
     JsonObject session = response.status() == 200 ? JsonObject.parse(response.body()) : null;
-    return session == null || session.list("begin").isEmpty()
+    return session == null || session.list(Wire.Session.BEGIN).isEmpty()
         ? null
         : SessionStatements.of(session);
   }

@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Wire;
 import java.util.Map;
 
 /** A CloudEvent, unless its format says otherwise. It is immutable: each method returns a copy. */
@@ -10,7 +11,7 @@ public final class Message extends Fields {
 
   /** A message of a type, such as {@code OrderPaid}. */
   public static Message of(CharSequence type) {
-    return new Message(Map.of("type", text(type)));
+    return new Message(Map.of(Wire.Message.TYPE, text(type)));
   }
 
   /** A message without a type, for a format that needs none. */
@@ -22,27 +23,27 @@ public final class Message extends Fields {
    * The data, as JSON. Its strings are text, and it can have a {@link Template} in place of any.
    */
   public Message data(Object data) {
-    return new Message(plus("data", new WithTemplates(data)));
+    return new Message(plus(Wire.Message.DATA, new WithTemplates(data)));
   }
 
   /** What the message is about. */
   public Message subject(CharSequence subject) {
-    return new Message(plus("subject", text(subject)));
+    return new Message(plus(Wire.Message.SUBJECT, text(subject)));
   }
 
   /** The path at a service. */
   public Message path(CharSequence path) {
-    return new Message(plus("path", text(path)));
+    return new Message(plus(Wire.Message.PATH, text(path)));
   }
 
   /** The topic, subject or queue at a broker. */
   public Message to(CharSequence destination) {
-    return new Message(plus("to", text(destination)));
+    return new Message(plus(Wire.Message.TO, text(destination)));
   }
 
   /** The key at a broker. */
   public Message key(CharSequence key) {
-    return new Message(plus("key", text(key)));
+    return new Message(plus(Wire.Message.KEY, text(key)));
   }
 
   /** Adds a header. */
@@ -52,16 +53,16 @@ public final class Message extends Fields {
 
   /** How the message is written. */
   public Message format(String format) {
-    return new Message(plus("format", format));
+    return new Message(plus(Wire.Message.FORMAT, format));
   }
 
   /** The id that related messages share. */
   public Message correlationId(CharSequence id) {
-    return new Message(plus("correlationid", text(id)));
+    return new Message(plus(Wire.Message.CORRELATIONID, text(id)));
   }
 
   /** The id of the message that has caused this one. */
   public Message causationId(CharSequence id) {
-    return new Message(plus("causationid", text(id)));
+    return new Message(plus(Wire.Message.CAUSATIONID, text(id)));
   }
 }

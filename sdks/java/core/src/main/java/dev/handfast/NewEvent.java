@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Wire;
 import java.time.OffsetDateTime;
 import java.time.format.DateTimeFormatter;
 import java.util.Map;
@@ -20,7 +21,12 @@ public final class NewEvent extends Fields {
 
   /** An event of a stream, such as {@code order-42}, and a type, such as {@code OrderPaid}. */
   public static NewEvent of(CharSequence stream, String type) {
-    return new NewEvent(Map.of("stream", nameOf(stream), "type", Objects.requireNonNull(type)));
+    return new NewEvent(
+        Map.of(
+            Wire.NewEvent.STREAM,
+            nameOf(stream),
+            Wire.NewEvent.TYPE,
+            Objects.requireNonNull(type)));
   }
 
   /**
@@ -28,12 +34,12 @@ public final class NewEvent extends Fields {
    * for a whole value.
    */
   public NewEvent data(Object data) {
-    return new NewEvent(plus("data", new EventData(data)));
+    return new NewEvent(plus(Wire.NewEvent.DATA, new EventData(data)));
   }
 
   /** JSON about the event itself, such as its {@code correlationid}. */
   public NewEvent metadata(Object metadata) {
-    return new NewEvent(plus("metadata", new EventData(metadata)));
+    return new NewEvent(plus(Wire.NewEvent.METADATA, new EventData(metadata)));
   }
 
   /**
@@ -41,27 +47,28 @@ public final class NewEvent extends Fields {
    * append, and each transaction gives the event an id of its own.
    */
   public NewEvent id(CharSequence id) {
-    return new NewEvent(plus("id", nameOf(id)));
+    return new NewEvent(plus(Wire.NewEvent.ID, nameOf(id)));
   }
 
   /** What the event is about, such as {@code customer:7}. */
   public NewEvent tags(CharSequence... tags) {
-    return new NewEvent(plus("tags", Stream.of(tags).map(NewEvent::nameOf).toList()));
+    return new NewEvent(plus(Wire.NewEvent.TAGS, Stream.of(tags).map(NewEvent::nameOf).toList()));
   }
 
   /** Data that can be forgotten, by subject. Only a plain append takes it. */
   public NewEvent personal(Map<String, ?> bySubject) {
-    return new NewEvent(plus("personal", new EventData(bySubject)));
+    return new NewEvent(plus(Wire.NewEvent.PERSONAL, new EventData(bySubject)));
   }
 
   /** The version of the type's schema in which the data is written. The default is the latest. */
   public NewEvent schemaVersion(int version) {
-    return new NewEvent(plus("schema_version", version));
+    return new NewEvent(plus(Wire.NewEvent.SCHEMA_VERSION, version));
   }
 
   /** When it happened, if that was not at its append. */
   public NewEvent time(OffsetDateTime time) {
-    return new NewEvent(plus("time", DateTimeFormatter.ISO_OFFSET_DATE_TIME.format(time)));
+    return new NewEvent(
+        plus(Wire.NewEvent.TIME, DateTimeFormatter.ISO_OFFSET_DATE_TIME.format(time)));
   }
 
   static WithTemplatesInSagas nameOf(CharSequence text) {

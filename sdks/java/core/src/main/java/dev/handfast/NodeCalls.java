@@ -6,6 +6,7 @@ import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -71,21 +72,21 @@ final class NodeCalls {
       String path, Map<String, String> headers, Map<String, Object> body, Duration nodeTime) {
     // The body is encoded when the request is sent, and so has the gid of that moment.
     NodeRequest request = NodeRequest.of("POST", path, body).headers(headers).nodeTime(nodeTime);
-    if (body.containsKey("gid")) {
+    if (body.containsKey(Wire.BeginTransaction.GID)) {
       return transport.send(request);
     }
     String gid = gidPrefix + Names.random();
-    body.put("gid", gid);
+    body.put(Wire.BeginTransaction.GID, gid);
     Response response = transport.send(request);
     if (!response.code().equals("out_of_scope") || response.mayHaveArrived()) {
       return response;
     }
-    List<String> prefixes = response.problem().texts("prefixes");
+    List<String> prefixes = response.problem().texts(Wire.Problem.PREFIXES);
     if (prefixes.isEmpty() || prefixes.stream().anyMatch(gid::startsWith)) {
       return response;
     }
     gidPrefix = prefixes.get(0);
-    body.put("gid", prefixes.get(0) + Names.random());
+    body.put(Wire.BeginTransaction.GID, prefixes.get(0) + Names.random());
     return transport.send(request);
   }
 
@@ -103,7 +104,14 @@ final class NodeCalls {
 
   /** Returns the other outcome if the transaction is decided. */
   Outcome askForAbort(String gid, Map<String, String> ticket, boolean isRetryable) {
-    return askForAbort(gid, ticket, Map.of("reason", BLOCK_FAILED, "retryable", isRetryable));
+    return askForAbort(
+        gid,
+        ticket,
+        Map.of(
+            Wire.AbortTransaction.REASON,
+            BLOCK_FAILED,
+            Wire.AbortTransaction.RETRYABLE,
+            isRetryable));
   }
 
   Outcome askForAbort(String gid, Map<String, String> ticket, Map<String, Object> body) {
@@ -153,8 +161,8 @@ final class NodeCalls {
   Outcome pollNewestTry(String gid, Duration within) {
     long began = System.nanoTime();
     Outcome seen = poll(gid, within, Outcome::isKnownOrPaused);
-    while (seen.view() != null && !seen.view().text("restarted_as").isEmpty()) {
-      String next = seen.view().text("restarted_as");
+    while (seen.view() != null && !seen.view().text(Wire.Transaction.RESTARTED_AS).isEmpty()) {
+      String next = seen.view().text(Wire.Transaction.RESTARTED_AS);
       seen = poll(next, within.minusNanos(System.nanoTime() - began), Outcome::isKnownOrPaused);
       if (seen.view() == null) {
         // The next try may begin later, or have committed, so a refusal to tell is no failure.

@@ -5,6 +5,10 @@ import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
+import dev.handfast.internal.Wire.AbortReason;
+import dev.handfast.internal.Wire.AbortTransaction;
+import dev.handfast.internal.Wire.BranchView;
 import java.io.IOException;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -101,23 +105,26 @@ final class Opener implements Member {
     }
     owner = Names.random();
     Map<String, Object> body = client.encode(request);
-    body.put("open", true);
-    body.put("owner", owner);
-    body.put("joinable", !body.containsKey("ask"));
-    hasWrites = request.list("branches", Branch.class).stream().anyMatch(Branch::hasSql);
+    body.put(Wire.BeginTransaction.OPEN, true);
+    body.put(Wire.BeginTransaction.OWNER, owner);
+    body.put(Wire.BeginTransaction.JOINABLE, !body.containsKey(Wire.BeginTransaction.ASK));
+    hasWrites =
+        request.list(Wire.BeginTransaction.BRANCHES, Branch.class).stream()
+            .anyMatch(Branch::hasSql);
     Map<String, String> headers = start.acceptsLease() ? ACCEPTS_LEASE : Map.of();
     Response response = calls.postNamed(NodeCalls.TRANSACTIONS, headers, body, request.stepsTime());
     if (start.acceptsLease() && response.code().equals("take_lease")) {
       return open(slot, true);
     }
-    gid = (String) body.get("gid");
+    gid = (String) body.get(Wire.BeginTransaction.GID);
     if (Interrupts.isSet() && response.mayHaveArrived() && !response.isSuccess()) {
       // It may hold locks. Only the response shows whether it is this run's to abort.
       response = calls.postToTidyUp(NodeCalls.TRANSACTIONS, body, Map.of()).afterLostAttempt();
     }
     // With `differs`, the gid is not that of another run of this block, and Outcome refuses it.
     isTaken =
-        response.code().equals("other_content") && response.problem().texts("differs").isEmpty();
+        response.code().equals("other_content")
+            && response.problem().texts(Wire.Problem.DIFFERS).isEmpty();
     Outcome seen =
         isTaken ? calls.await(gid, Duration.ZERO) : Outcome.of(gid, response).unlessRefused();
     if (isTaken || !seen.isRunning()) {
@@ -137,7 +144,7 @@ final class Opener implements Member {
         return;
       }
       owner = owner == null ? Names.random() : owner;
-      Object body = Map.of("owner", owner, "leased", leased.work());
+      Object body = Map.of(Wire.OpenLeased.OWNER, owner, Wire.OpenLeased.LEASED, leased.work());
       Response response = calls.post(NodeCalls.pathOf(gid) + ":open", body, Duration.ZERO);
       if (response.isSuccess() || response.mayHaveArrived()) {
         state = BlockState.OPENING;
@@ -170,7 +177,7 @@ final class Opener implements Member {
       state = BlockState.ENDED;
     }
     if (isTaken && isAborted) {
-      boolean isOutbox = request.fields.containsKey("ask");
+      boolean isOutbox = request.fields.containsKey(Wire.BeginTransaction.ASK);
       String cure = isOutbox ? "use a new gid." : "use a new gid, or `Handfast.retry`.";
       throw new AbortedException(seen.abort(false, null), cure);
     }
@@ -206,12 +213,14 @@ final class Opener implements Member {
     }
     // The turn of a step behind a branch that prepares comes after the commit request.
     boolean isLater =
-        view.texts("after").stream()
+        view.texts(BranchView.AFTER).stream()
             .map(name -> Outcome.branchOf(seen.view(), name))
             .anyMatch(
-                earlier -> earlier == null || Set.of("", "prepare").contains(earlier.text("kind")));
-    boolean isPassed = view.get("skipped") != null || view.get("refusal") != null;
-    boolean isDone = Set.of("done", "resolved").contains(view.text("state"));
+                earlier ->
+                    earlier == null
+                        || Set.of("", "prepare").contains(earlier.text(BranchView.KIND)));
+    boolean isPassed = view.get(BranchView.SKIPPED) != null || view.get(BranchView.REFUSAL) != null;
+    boolean isDone = Set.of("done", "resolved").contains(view.text(BranchView.STATE));
     return !branch.runsAtOnce() || isLater || isPassed || isDone ? view : null;
   }
 
@@ -253,7 +262,7 @@ final class Opener implements Member {
           "the request's sessions have `" + name + "`: give this branch another name");
     }
     openLeased();
-    JsonObject named = opened.object("sessions");
+    JsonObject named = opened.object(Wire.Transaction.SESSIONS);
     if (named != null && named.object(name) != null) {
       return SessionStatements.of(named.object(name));
     }
@@ -269,10 +278,10 @@ final class Opener implements Member {
   @Override
   public String ticket(int call) {
     openLeased();
-    if (opened.text("join").isEmpty()) {
+    if (opened.text(Wire.Transaction.JOIN).isEmpty()) {
       throw new IllegalStateException("other services cannot join an outbox");
     }
-    return opened.text("join") + "/call" + call;
+    return opened.text(Wire.Transaction.JOIN) + "/call" + call;
   }
 
   private CommitPath path() {
@@ -309,7 +318,8 @@ final class Opener implements Member {
       return resultOfCommit(calls.post(commitRoute(), body, nodeTime), joined, null);
     }
     Map<String, Object> first = new LinkedHashMap<>(body);
-    first.put("own_commits", own.stream().map(session -> session.name).toList());
+    first.put(
+        Wire.CommitTransaction.OWN_COMMITS, own.stream().map(session -> session.name).toList());
     long began = System.nanoTime();
     // No connection is kept through a pause: the node may need it gone, or the pool need it back.
     Response response =
@@ -319,7 +329,7 @@ final class Opener implements Member {
                 .timeout(Transport.ONE_ROUND));
     Outcome seen = Outcome.of(gid, response);
     if (response.status() == 200 && seen.isCommitted()) {
-      body.remove("leased");
+      body.remove(Wire.CommitTransaction.LEASED);
       return commitOwn(own, seen, own.size() < sessions.size() || !joined.isEmpty(), body);
     }
     own.forEach(Session::giveUp);
@@ -355,11 +365,13 @@ final class Opener implements Member {
     Map<String, Object> body =
         new LinkedHashMap<>(
             state == BlockState.OPEN
-                ? Map.of("owner", owner, "joined", joined)
-                : Map.of("leased", leased.work()));
+                ? Map.of(Wire.CommitTransaction.OWNER, owner, Wire.CommitTransaction.JOINED, joined)
+                : Map.of(Wire.CommitTransaction.LEASED, leased.work()));
     boolean waits = hasSessions || hasWrites || !joined.isEmpty() || state == BlockState.LEASED;
-    if (waits || request.fields.containsKey("ack")) {
-      body.put("ack", request.fields.getOrDefault("ack", "applied"));
+    if (waits || request.fields.containsKey(Wire.BeginTransaction.ACK)) {
+      body.put(
+          Wire.CommitTransaction.ACK,
+          request.fields.getOrDefault(Wire.BeginTransaction.ACK, "applied"));
     }
     return body;
   }
@@ -374,12 +386,13 @@ final class Opener implements Member {
       }
     }
     boolean isLeft = hasOtherSessions || hasWrites || applied.size() < own.size();
-    for (JsonObject branch : decided.view().objects("branches")) {
+    for (JsonObject branch : decided.view().objects(Wire.Transaction.BRANCHES)) {
       isLeft |=
-          !applied.contains(branch.text("name")) && !NOT_APPLIED.contains(branch.text("kind"));
+          !applied.contains(branch.text(BranchView.NAME))
+              && !NOT_APPLIED.contains(branch.text(BranchView.KIND));
     }
     Outcome seen = decided;
-    if (isLeft && body.get("ack").equals("applied")) {
+    if (isLeft && body.get(Wire.CommitTransaction.ACK).equals("applied")) {
       seen = Outcome.of(gid, calls.post(commitRoute(), body, APPLY_WAIT));
     }
     return result(seen.isCommitted() ? seen : decided, false);
@@ -438,7 +451,13 @@ final class Opener implements Member {
     String unreported = isAborted ? unreportedBranch(seen.view(), joined) : null;
     if (unreported != null) {
       Map<String, Object> reason =
-          Map.of("code", "unreported_branch", "message", CALL_NOT_JOINED, "branch", unreported);
+          Map.of(
+              AbortReason.CODE,
+              "unreported_branch",
+              AbortReason.MESSAGE,
+              CALL_NOT_JOINED,
+              AbortReason.BRANCH,
+              unreported);
       return new AbortedException(gid, new JsonObject(reason), true, cause);
     }
     Throwable known = cause;
@@ -451,9 +470,10 @@ final class Opener implements Member {
 
   private Outcome askForAbort(String reason, boolean isRetryable) {
     Map<String, Object> body =
-        new LinkedHashMap<>(Map.of("reason", reason, "retryable", isRetryable));
+        new LinkedHashMap<>(
+            Map.of(AbortTransaction.REASON, reason, AbortTransaction.RETRYABLE, isRetryable));
     if (state == BlockState.LEASED) {
-      body.put("leased", leased.work());
+      body.put(AbortTransaction.LEASED, leased.work());
     }
     // The node only explains a local rollback, which is not worth waiting for its return.
     boolean asksOnce = state == BlockState.LEASED && leased.isLocal() && !Interrupts.isSet();
@@ -465,14 +485,14 @@ final class Opener implements Member {
 
   /** The branch for which a commit would have aborted, after the abort for a call; or null. */
   private static String unreportedBranch(JsonObject view, List<String> joined) {
-    JsonObject reason = view.object("reason");
+    JsonObject reason = view.object(Wire.Transaction.REASON);
     // With another reason, the block has failed, or a service or the node has aborted first.
-    if (reason == null || !reason.text("message").startsWith(CALL_NOT_JOINED)) {
+    if (reason == null || !reason.text(AbortReason.MESSAGE).startsWith(CALL_NOT_JOINED)) {
       return null;
     }
-    return view.objects("branches").stream()
-        .filter(branch -> !branch.text("joined_by").isEmpty())
-        .map(branch -> branch.text("name"))
+    return view.objects(Wire.Transaction.BRANCHES).stream()
+        .filter(branch -> !branch.text(BranchView.JOINED_BY).isEmpty())
+        .map(branch -> branch.text(BranchView.NAME))
         .filter(name -> !joined.contains(name))
         .findFirst()
         .orElse(null);

@@ -3,6 +3,7 @@ package dev.handfast;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
+import dev.handfast.internal.Wire;
 import java.util.Map;
 import java.util.Optional;
 
@@ -17,16 +18,17 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
   static Outcome of(String gid, Response response) {
     JsonObject view = null;
     if (response.problem() != null) {
-      view = response.problem().object("transaction");
+      view = response.problem().object(Wire.Problem.TRANSACTION);
     } else if (response.isSuccess()) {
       view = JsonObject.parse(response.body());
     }
-    if (view != null && view.text("gid").equals(gid)) {
+    if (view != null && view.text(Wire.Transaction.GID).equals(gid)) {
       return new Outcome(gid, view, response.why(), null);
     }
     // If other work has the gid, the node has accepted no earlier attempt either.
     boolean isTaken =
-        response.code().equals("other_content") && !response.problem().texts("differs").isEmpty();
+        response.code().equals("other_content")
+            && !response.problem().texts(Wire.Problem.DIFFERS).isEmpty();
     boolean isRefused = isTaken || (!response.isSuccess() && !response.mayHaveArrived());
     return new Outcome(gid, null, response.why(), isRefused ? failureOf(response) : null);
   }
@@ -39,8 +41,8 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
     Outcome seen = of(gid, response);
     if (seen.view == null && response.status() == 202 && path.endsWith(":run")) {
       JsonObject view = JsonObject.parse(response.body());
-      if (view != null && view.text("gid").matches(".+:try[0-9]+")) {
-        return new Outcome(view.text("gid"), view, response.why(), null);
+      if (view != null && view.text(Wire.Transaction.GID).matches(".+:try[0-9]+")) {
+        return new Outcome(view.text(Wire.Transaction.GID), view, response.why(), null);
       }
     }
     return seen;
@@ -54,17 +56,17 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
   }
 
   static JsonObject branchOf(JsonObject view, String name) {
-    return view.objects("branches").stream()
-        .filter(branch -> branch.text("name").equals(name))
+    return view.objects(Wire.Transaction.BRANCHES).stream()
+        .filter(branch -> branch.text(Wire.BranchView.NAME).equals(name))
         .findFirst()
         .orElse(null);
   }
 
   /** The output of a branch as JSON, with all digits of its numbers. */
   static String outputOf(JsonObject branch) {
-    return branch.get("output_json") instanceof String exact
+    return branch.get(Wire.BranchView.OUTPUT_JSON) instanceof String exact
         ? exact
-        : Json.write(branch.get("output"));
+        : Json.write(branch.get(Wire.BranchView.OUTPUT));
   }
 
   Outcome unlessRefused() {
@@ -75,11 +77,11 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
   }
 
   boolean isCommitted() {
-    return view != null && view.text("outcome").equals("committed");
+    return view != null && view.text(Wire.Transaction.OUTCOME).equals("committed");
   }
 
   boolean isAborted() {
-    return view != null && view.text("outcome").equals("aborted");
+    return view != null && view.text(Wire.Transaction.OUTCOME).equals("aborted");
   }
 
   boolean isKnown() {
@@ -93,7 +95,7 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
 
   /** Whether it is decided, and only a database is slow to apply it. */
   boolean isCommitting() {
-    return isRunning() && view.text("state").equals("committing");
+    return isRunning() && view.text(Wire.Transaction.STATE).equals("committing");
   }
 
   boolean isKnownOrPaused() {
@@ -104,13 +106,13 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
     if (!isRunning()) {
       return Optional.empty();
     }
-    return view.objects("branches").stream()
-        .filter(branch -> branch.text("waits_for").equals("operator"))
+    return view.objects(Wire.Transaction.BRANCHES).stream()
+        .filter(branch -> branch.text(Wire.BranchView.WAITS_FOR).equals("operator"))
         .findFirst();
   }
 
   boolean isWaiting() {
-    return view != null && !view.list("waiting").isEmpty();
+    return view != null && !view.list(Wire.Transaction.WAITING).isEmpty();
   }
 
   Result result(boolean isRepeated, JsonCodec codec) {
@@ -121,9 +123,15 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
   }
 
   AbortedException abort(boolean hasConflict, Throwable cause) {
-    JsonObject reason = view.object("reason");
+    JsonObject reason = view.object(Wire.Transaction.REASON);
     if (reason == null) {
-      reason = new JsonObject(Map.of("code", "aborted", "message", "no reason is recorded"));
+      reason =
+          new JsonObject(
+              Map.of(
+                  Wire.AbortReason.CODE,
+                  "aborted",
+                  Wire.AbortReason.MESSAGE,
+                  "no reason is recorded"));
     }
     return new AbortedException(gid, reason, hasConflict, cause);
   }
@@ -131,20 +139,34 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
   UnknownOutcomeException unknown() {
     JsonObject paused = pausedStep().orElse(null);
     if (paused != null) {
-      return new PausedException(gid, paused.text("name"), paused.text("last_answer"));
+      return new PausedException(
+          gid, paused.text(Wire.BranchView.NAME), paused.text(Wire.BranchView.LAST_ANSWER));
     } else if (isWaiting()) {
       return new UnknownOutcomeException(
-          gid, "it waits at `" + view.objects("waiting").get(0).text("branch") + "`");
+          gid,
+          "it waits at `"
+              + view.objects(Wire.Transaction.WAITING).get(0).text(Wire.Waiting.BRANCH)
+              + "`");
     }
     return new UnknownOutcomeException(
         gid,
-        view == null ? why : "it is not decided yet, but " + view.text("state") + lastFailure());
+        view == null
+            ? why
+            : "it is not decided yet, but " + view.text(Wire.Transaction.STATE) + lastFailure());
   }
 
   private String lastFailure() {
-    return view.objects("branches").stream()
-        .filter(it -> it.text("state").equals("working") && !it.text("last_answer").isEmpty())
-        .map(it -> "; the last answer of `" + it.text("name") + "`: " + it.text("last_answer"))
+    return view.objects(Wire.Transaction.BRANCHES).stream()
+        .filter(
+            it ->
+                it.text(Wire.BranchView.STATE).equals("working")
+                    && !it.text(Wire.BranchView.LAST_ANSWER).isEmpty())
+        .map(
+            it ->
+                "; the last answer of `"
+                    + it.text(Wire.BranchView.NAME)
+                    + "`: "
+                    + it.text(Wire.BranchView.LAST_ANSWER))
         .findFirst()
         .orElse("");
   }

@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Wire;
 import java.time.Duration;
 import java.util.Map;
 
@@ -14,7 +15,7 @@ public final class Poll extends Fields {
 
   /** Asks with this method and path. */
   public static Poll of(CharSequence route) {
-    return new Poll(Map.of("call", text(route)));
+    return new Poll(Map.of(Wire.Poll.CALL, text(route)));
   }
 
   /** Asks at the location that the step's response names. */
@@ -24,16 +25,16 @@ public final class Poll extends Fields {
 
   /** The pause between two requests. */
   public Poll every(Duration pause) {
-    return new Poll(plus("every_ms", pause));
+    return new Poll(plus(Wire.Poll.EVERY_MS, pause));
   }
 
   /** How long the job may take. */
   public Poll within(Duration time) {
-    return new Poll(plus("within_ms", time));
+    return new Poll(plus(Wire.Poll.WITHIN_MS, time));
   }
 
   /** What the responses mean. */
   public Poll responses(Responses rules) {
-    return new Poll(plus("responses", rules));
+    return new Poll(plus(Wire.Poll.RESPONSES, rules));
   }
 }

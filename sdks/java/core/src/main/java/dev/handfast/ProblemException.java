@@ -1,6 +1,7 @@
 package dev.handfast;
 
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 
 /** The node has refused a request. */
 public final class ProblemException extends HandfastException {
@@ -12,11 +13,13 @@ public final class ProblemException extends HandfastException {
 
   ProblemException(JsonObject problem) {
     super(
-        withCure(problem.text("title") + ": " + problem.text("detail"), problem.text("cure")),
+        withCure(
+            problem.text(Wire.Problem.TITLE) + ": " + problem.text(Wire.Problem.DETAIL),
+            problem.text(Wire.Problem.CURE)),
         null);
-    status = (int) problem.number("status");
-    code = problem.text("code");
-    retryable = problem.flag("retryable");
+    status = (int) problem.number(Wire.Problem.STATUS);
+    code = problem.text(Wire.Problem.CODE);
+    retryable = problem.flag(Wire.Problem.RETRYABLE);
   }
 
   /** Puts one full stop between the two, since a cause may or may not end with one. */

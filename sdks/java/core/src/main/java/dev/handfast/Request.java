@@ -1,6 +1,7 @@
 package dev.handfast;
 
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.Collections;
@@ -38,12 +39,12 @@ public final class Request extends Fields {
 
   /** The branches, in place of any earlier ones. */
   public Request branches(Branch... branches) {
-    return new Request(plus("branches", List.of(branches)));
+    return new Request(plus(Wire.BeginTransaction.BRANCHES, List.of(branches)));
   }
 
   /** The values that templates can use as <code>{{input.field}}</code>. */
   public Request input(Object input) {
-    return new Request(plus("input", input));
+    return new Request(plus(Wire.BeginTransaction.INPUT, input));
   }
 
   /**
@@ -56,27 +57,27 @@ public final class Request extends Fields {
 
   /** The time until the decision. For a block, the default is 60 s. */
   public Request deadline(Duration deadline) {
-    return new Request(plus("deadline_ms", deadline));
+    return new Request(plus(Wire.BeginTransaction.DEADLINE_MS, deadline));
   }
 
   /** The time for the votes. The default is 5 s. */
   public Request timeout(Duration timeout) {
-    return new Request(plus("timeout_ms", timeout));
+    return new Request(plus(Wire.BeginTransaction.TIMEOUT_MS, timeout));
   }
 
   /** Locks that are held until the transaction has ended everywhere. */
   public Request locks(String... names) {
-    return new Request(plus("locks", List.of(names)));
+    return new Request(plus(Wire.BeginTransaction.LOCKS, List.of(names)));
   }
 
   /** How long it waits for its locks. */
   public Request lockWait(Duration wait) {
-    return new Request(plus("lock_wait_ms", wait));
+    return new Request(plus(Wire.BeginTransaction.LOCK_WAIT_MS, wait));
   }
 
   /** {@code serializable}, or for a whole transaction that only reads, {@code snapshot}. */
   public Request isolation(String isolation) {
-    return new Request(plus("isolation", isolation));
+    return new Request(plus(Wire.BeginTransaction.ISOLATION, isolation));
   }
 
   /** The isolation across its databases. */
@@ -94,12 +95,12 @@ public final class Request extends Fields {
    * has written to a database waits by default, so that the caller reads its own writes.
    */
   public Request ack(String ack) {
-    return new Request(plus("ack", ack));
+    return new Request(plus(Wire.BeginTransaction.ACK, ack));
   }
 
   /** Where the decision is stored. */
   public Request decide(String decide) {
-    return new Request(plus("decide", decide));
+    return new Request(plus(Wire.BeginTransaction.DECIDE, decide));
   }
 
   /**
@@ -109,48 +110,49 @@ public final class Request extends Fields {
   public Request sessions(String... resources) {
     return new Request(
         plus(
-            "sessions",
+            Wire.BeginTransaction.SESSIONS,
             Arrays.stream(resources)
                 .distinct()
                 .collect(Collectors.toMap(name -> name, name -> name))));
   }
 
   Request gid(String gid) {
-    return new Request(plus("gid", gid));
+    return new Request(plus(Wire.BeginTransaction.GID, gid));
   }
 
   /** The call with which the node asks whether an outbox's local transaction has committed. */
   Request ask(String resource, Call call) {
-    return new Request(plus("ask", new Ask(resource, call)));
+    return new Request(plus(Wire.BeginTransaction.ASK, new Ask(resource, call)));
   }
 
   private static final class Ask extends Fields {
     Ask(String resource, Call call) {
-      super(Map.of("resource", resource, "call", call));
+      super(Map.of(Wire.Ask.RESOURCE, resource, Wire.Ask.CALL, call));
     }
   }
 
   Set<String> sessionNames() {
-    JsonObject sessions = JsonObject.of(fields.get("sessions"));
+    JsonObject sessions = JsonObject.of(fields.get(Wire.BeginTransaction.SESSIONS));
     return sessions == null ? Set.of() : sessions.map().keySet();
   }
 
   Duration votesTime() {
-    return duration("timeout_ms", DEFAULT_VOTES);
+    return duration(Wire.BeginTransaction.TIMEOUT_MS, DEFAULT_VOTES);
   }
 
   Duration locksTime() {
-    return fields.containsKey("locks")
-        ? duration("lock_wait_ms", DEFAULT_LOCK_WAIT)
+    return fields.containsKey(Wire.BeginTransaction.LOCKS)
+        ? duration(Wire.BeginTransaction.LOCK_WAIT_MS, DEFAULT_LOCK_WAIT)
         : Duration.ZERO;
   }
 
   /** The longest time for the locks, and then all steps in turn. */
   Duration stepsTime() {
     Duration steps =
-        list("branches", Branch.class).stream()
+        list(Wire.BeginTransaction.BRANCHES, Branch.class).stream()
             .map(Branch::nodeTime)
             .reduce(Duration.ZERO, Duration::plus);
-    return locksTime().plus(Collections.min(List.of(steps, duration("deadline_ms", steps))));
+    return locksTime()
+        .plus(Collections.min(List.of(steps, duration(Wire.BeginTransaction.DEADLINE_MS, steps))));
   }
 }

@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Wire;
 import java.util.List;
 import java.util.Map;
 
@@ -19,21 +20,21 @@ public final class Responses extends Fields {
 
   /** The call has succeeded. */
   public Responses done(Object... rules) {
-    return new Responses(plus("done", List.of(rules)));
+    return new Responses(plus(Wire.Responses.DONE, List.of(rules)));
   }
 
   /** The service has refused. */
   public Responses refused(Object... rules) {
-    return new Responses(plus("refused", List.of(rules)));
+    return new Responses(plus(Wire.Responses.REFUSED, List.of(rules)));
   }
 
   /** The call must be repeated. */
   public Responses retry(Object... rules) {
-    return new Responses(plus("retry", List.of(rules)));
+    return new Responses(plus(Wire.Responses.RETRY, List.of(rules)));
   }
 
   /** The service is still at work. */
   public Responses inProgress(Object... rules) {
-    return new Responses(plus("in_progress", List.of(rules)));
+    return new Responses(plus(Wire.Responses.IN_PROGRESS, List.of(rules)));
   }
 }

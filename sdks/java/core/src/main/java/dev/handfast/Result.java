@@ -2,6 +2,7 @@ package dev.handfast;
 
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.Outputs;
 import dev.handfast.saga.Output;
 import java.lang.reflect.Type;
@@ -78,8 +79,11 @@ public final class Result {
     Object tree = Json.parse(outputJson(branch.name()));
     if (tree == null) {
       // The node does not show the outputs of a list that are too long together.
-      JsonObject counts = Outcome.branchOf(view, branch.name()).object("items");
-      tree = counts != null && counts.number("done") > 0 ? Json.parse(Outputs.OMITTED) : List.of();
+      JsonObject counts = Outcome.branchOf(view, branch.name()).object(Wire.BranchView.ITEMS);
+      tree =
+          counts != null && counts.number(Wire.ItemsView.DONE) > 0
+              ? Json.parse(Outputs.OMITTED)
+              : List.of();
     }
     checkIsWhole(tree, branch);
     if (!(tree instanceof List<?> items)) {
@@ -117,15 +121,16 @@ public final class Result {
    * there are none after a block, or if the request was repeated.
    */
   public Optional<List<Rows>> rows(String branch) {
-    return Optional.ofNullable(view.object("results"))
+    return Optional.ofNullable(view.object(Wire.Transaction.RESULTS))
         .filter(results -> results.get(branch) != null)
         .map(results -> results.objects(branch).stream().map(Result::rowsOf).toList());
   }
 
   private static Rows rowsOf(JsonObject set) {
     Stream<List<Object>> rows =
-        set.list("rows").stream().map(row -> Collections.unmodifiableList((List<?>) row));
-    return new Rows(set.texts("columns"), rows.toList());
+        set.list(Wire.ResultSet.ROWS).stream()
+            .map(row -> Collections.unmodifiableList((List<?>) row));
+    return new Rows(set.texts(Wire.ResultSet.COLUMNS), rows.toList());
   }
 
   @Override

@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Wire;
 import java.time.Duration;
 import java.util.Map;
 
@@ -16,26 +17,26 @@ public final class Retry extends Fields {
 
   /** The most calls. */
   public Retry attempts(int attempts) {
-    return new Retry(plus("attempts", attempts));
+    return new Retry(plus(Wire.Retry.ATTEMPTS, attempts));
   }
 
   /** The time for all calls. */
   public Retry within(Duration time) {
-    return new Retry(plus("within_ms", time));
+    return new Retry(plus(Wire.Retry.WITHIN_MS, time));
   }
 
   /** The first pause. */
   public Retry first(Duration pause) {
-    return new Retry(plus("first_ms", pause));
+    return new Retry(plus(Wire.Retry.FIRST_MS, pause));
   }
 
   /** The longest pause. */
   public Retry cap(Duration pause) {
-    return new Retry(plus("cap_ms", pause));
+    return new Retry(plus(Wire.Retry.CAP_MS, pause));
   }
 
   /** The time for one call. */
   public Retry call(Duration time) {
-    return new Retry(plus("call_ms", time));
+    return new Retry(plus(Wire.Retry.CALL_MS, time));
   }
 }

@@ -2,6 +2,7 @@ package dev.handfast;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import dev.handfast.internal.Wire;
 import java.net.URLEncoder;
 import java.time.Instant;
 import java.util.Map;
@@ -26,32 +27,32 @@ public final class RunFilter extends Fields {
 
   /** Runs of this saga: {@code order} for all versions, or {@code order@3} for one. */
   public RunFilter saga(String saga) {
-    return new RunFilter(plus("saga", saga));
+    return new RunFilter(plus(Wire.ListFilter.SAGA, saga));
   }
 
   /** The name of a state, or {@code open}, {@code in-doubt}, {@code stuck} or {@code retrying}. */
   public RunFilter state(String state) {
-    return new RunFilter(plus("state", state));
+    return new RunFilter(plus(Wire.ListFilter.STATE, state));
   }
 
   /** The start of the gid. */
   public RunFilter prefix(String prefix) {
-    return new RunFilter(plus("prefix", prefix));
+    return new RunFilter(plus(Wire.ListFilter.PREFIX, prefix));
   }
 
   /** Transactions with a branch at this resource. */
   public RunFilter resource(String resource) {
-    return new RunFilter(plus("resource", resource));
+    return new RunFilter(plus(Wire.ListFilter.RESOURCE, resource));
   }
 
   /** Transactions whose last change was at this time or later. */
   public RunFilter since(Instant time) {
-    return new RunFilter(plus("since_ms", Math.max(0, time.toEpochMilli())));
+    return new RunFilter(plus(Wire.ListFilter.SINCE_MS, Math.max(0, time.toEpochMilli())));
   }
 
   /** Transactions whose last change was before this time. */
   public RunFilter until(Instant time) {
-    return new RunFilter(plus("until_ms", Math.max(0, time.toEpochMilli())));
+    return new RunFilter(plus(Wire.ListFilter.UNTIL_MS, Math.max(0, time.toEpochMilli())));
   }
 
   /** Transactions with exactly this label, beside those that the filter has already. */
@@ -60,7 +61,7 @@ public final class RunFilter extends Fields {
   }
 
   RunFilter after(String cursor) {
-    return new RunFilter(plus("after", cursor));
+    return new RunFilter(plus(Wire.ListFilter.AFTER, cursor));
   }
 
   String path() {
@@ -68,7 +69,8 @@ public final class RunFilter extends Fields {
     fields.forEach(
         (field, value) -> {
           if (value instanceof Map<?, ?> labels) {
-            labels.forEach((name, text) -> path.add(parameter("label", name + "=" + text)));
+            labels.forEach(
+                (name, text) -> path.add(parameter(Wire.ListFilter.LABEL, name + "=" + text)));
           } else {
             path.add(parameter(field, value.toString()));
           }

@@ -3,6 +3,7 @@ package dev.handfast;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.util.Collections;
 import java.util.Iterator;
 import java.util.NoSuchElementException;
@@ -27,9 +28,12 @@ final class RunIterator implements Iterator<RunSummary> {
     while (!lines.hasNext() && nextPage != null) {
       NodeRequest request = NodeRequest.of("GET", nextPage.path(), null);
       JsonObject page = NodeCalls.decode(transport.send(request), "GET");
-      lines = page.objects("transactions").iterator();
-      unchecked.addAll(page.texts("unchecked"));
-      nextPage = page.text("next").isEmpty() ? null : nextPage.after(page.text("next"));
+      lines = page.objects(Wire.TransactionPage.TRANSACTIONS).iterator();
+      unchecked.addAll(page.texts(Wire.TransactionPage.UNCHECKED));
+      nextPage =
+          page.text(Wire.TransactionPage.NEXT).isEmpty()
+              ? null
+              : nextPage.after(page.text(Wire.TransactionPage.NEXT));
     }
     if (!lines.hasNext() && !unchecked.isEmpty()) {
       throw new UnreachableException(

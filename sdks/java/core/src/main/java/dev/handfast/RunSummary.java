@@ -1,6 +1,7 @@
 package dev.handfast;
 
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
@@ -19,22 +20,22 @@ public final class RunSummary {
 
   /** The name of the transaction. */
   public String gid() {
-    return line.text("gid");
+    return line.text(Wire.TransactionLine.GID);
   }
 
   /** What it waits for, or how it has ended, such as {@code committed}. */
   public String state() {
-    return line.text("state");
+    return line.text(Wire.TransactionLine.STATE);
   }
 
   /** Its saga with the version, such as {@code order@3}. */
   public Optional<String> saga() {
-    return nonEmpty(line.text("saga"));
+    return nonEmpty(line.text(Wire.TransactionLine.SAGA));
   }
 
   /** The texts of its labels, by name. */
   public Map<String, String> labels() {
-    JsonObject labels = line.object("labels");
+    JsonObject labels = line.object(Wire.TransactionLine.LABELS);
     if (labels == null) {
       return Map.of();
     }
@@ -44,22 +45,22 @@ public final class RunSummary {
 
   /** The time of its last change. */
   public Instant changedAt() {
-    return Instant.ofEpochMilli(line.number("changed_at_ms"));
+    return Instant.ofEpochMilli(line.number(Wire.TransactionLine.CHANGED_AT_MS));
   }
 
   /** Whether it needs an operator. */
   public boolean stuck() {
-    return line.flag("stuck");
+    return line.flag(Wire.TransactionLine.STUCK);
   }
 
   /** Whether an operator has begun a next try. */
   public boolean restarted() {
-    return line.flag("restarted");
+    return line.flag(Wire.TransactionLine.RESTARTED);
   }
 
   /** Up to four branches that an open run is at, the failing ones first. */
   public List<Step> steps() {
-    return line.objects("steps").stream().map(Step::new).toList();
+    return line.objects(Wire.TransactionLine.STEPS).stream().map(Step::new).toList();
   }
 
   @Override
@@ -81,17 +82,17 @@ public final class RunSummary {
 
     /** The name of the branch. */
     public String branch() {
-      return step.text("branch");
+      return step.text(Wire.CurrentStep.BRANCH);
     }
 
     /** The call that is due, such as {@code do} or {@code undo}, or else {@code wait}. */
     public String verb() {
-      return step.text("verb");
+      return step.text(Wire.CurrentStep.VERB);
     }
 
     /** It is empty unless that call is failing. */
     public Optional<Failure> failure() {
-      return Optional.ofNullable(step.object("failure")).map(Failure::new);
+      return Optional.ofNullable(step.object(Wire.CurrentStep.FAILURE)).map(Failure::new);
     }
   }
 
@@ -105,27 +106,27 @@ public final class RunSummary {
 
     /** How often the call has failed. */
     public long failedAttempts() {
-      return failure.number("failed_attempts");
+      return failure.number(Wire.StepFailure.FAILED_ATTEMPTS);
     }
 
     /** When it has last failed. */
     public Instant at() {
-      return Instant.ofEpochMilli(failure.number("at_ms"));
+      return Instant.ofEpochMilli(failure.number(Wire.StepFailure.AT_MS));
     }
 
     /** Describes the failure, for people. */
     public String message() {
-      return failure.text("message");
+      return failure.text(Wire.StepFailure.MESSAGE);
     }
 
     /** The worker that ran the function. */
     public Optional<String> worker() {
-      return nonEmpty(failure.text("worker"));
+      return nonEmpty(failure.text(Wire.StepFailure.WORKER));
     }
 
     /** The name of the function, if it has one. */
     public Optional<String> function() {
-      return nonEmpty(failure.text("function"));
+      return nonEmpty(failure.text(Wire.StepFailure.FUNCTION));
     }
   }
 }

@@ -1,6 +1,7 @@
 package dev.handfast;
 
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.util.Map;
 import java.util.Objects;
 
@@ -24,22 +25,22 @@ public final class SagaRun extends Fields {
 
   /** Your name for the run. Without one, the client makes one. */
   public SagaRun gid(String gid) {
-    return new SagaRun(name, headers, plus("gid", gid));
+    return new SagaRun(name, headers, plus(Wire.RunSaga.GID, gid));
   }
 
   /** A name such as <code>ship-{{gid}}</code>. It is only for {@link Branch#start}. */
   public SagaRun gid(Template gid) {
-    return new SagaRun(name, headers, plus("gid", gid));
+    return new SagaRun(name, headers, plus(Wire.RunSaga.GID, gid));
   }
 
   /** The version of the saga. */
   public SagaRun version(int version) {
-    return new SagaRun(name, headers, plus("version", version));
+    return new SagaRun(name, headers, plus(Wire.RunSaga.VERSION, version));
   }
 
   /** The input. */
   public SagaRun input(Object input) {
-    return new SagaRun(name, headers, plus("input", input));
+    return new SagaRun(name, headers, plus(Wire.RunSaga.INPUT, input));
   }
 
   /** As {@link Request#label}. It replaces the definition's label of that name. */
@@ -49,7 +50,7 @@ public final class SagaRun extends Fields {
 
   /** See {@link Request#ack}. */
   public SagaRun ack(String ack) {
-    return new SagaRun(name, headers, plus("ack", ack));
+    return new SagaRun(name, headers, plus(Wire.RunSaga.ACK, ack));
   }
 
   SagaRun withHeaders(Map<String, String> value) {
@@ -57,10 +58,10 @@ public final class SagaRun extends Fields {
   }
 
   Call toStart() {
-    if (!fields.containsKey("gid")) {
+    if (!fields.containsKey(Wire.RunSaga.GID)) {
       throw new IllegalArgumentException(
           "the start of `" + name + "` needs a gid, which makes it happen once: use SagaRun.gid");
-    } else if (fields.containsKey("ack")) {
+    } else if (fields.containsKey(Wire.RunSaga.ACK)) {
       throw new IllegalArgumentException("nothing waits for the started run: remove its `ack`");
     }
     Call call = Call.of("START /" + name).body(fields);

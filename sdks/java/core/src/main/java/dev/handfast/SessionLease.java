@@ -3,6 +3,7 @@ package dev.handfast;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Set;
@@ -30,18 +31,18 @@ final class SessionLease {
   private volatile boolean isDropped;
 
   private SessionLease(Transport transport, JsonObject lease) {
-    unavailable = Set.copyOf(lease.texts("unavailable"));
-    gidPrefix = lease.text("gid_prefix");
-    secret = lease.text("secret");
-    usableMillis = lease.number("usable_ms");
-    lastNumber = lease.number("last_number");
-    firstNumber = (int) lease.number("first_number");
+    unavailable = Set.copyOf(lease.texts(Wire.SessionLease.UNAVAILABLE));
+    gidPrefix = lease.text(Wire.SessionLease.GID_PREFIX);
+    secret = lease.text(Wire.SessionLease.SECRET);
+    usableMillis = lease.number(Wire.SessionLease.USABLE_MS);
+    lastNumber = lease.number(Wire.SessionLease.LAST_NUMBER);
+    firstNumber = (int) lease.number(Wire.SessionLease.FIRST_NUMBER);
     nextNumber = new AtomicLong(firstNumber + 1L);
     reports = new DecisionReports(transport, gidPrefix, secret);
-    JsonObject sessions = lease.object("sessions");
+    JsonObject sessions = lease.object(Wire.SessionLease.SESSIONS);
     for (String resource : sessions.map().keySet()) {
       JsonObject template = sessions.object(resource);
-      if (template != null && template.object("session") != null) {
+      if (template != null && template.object(Wire.SessionTemplate.SESSION) != null) {
         templates.put(resource, new SessionTemplate(template));
       }
     }
@@ -50,7 +51,7 @@ final class SessionLease {
   /** Returns null if the response has no lease. */
   static SessionLease of(Transport transport, Response response) {
     JsonObject lease = response.status() == 201 ? JsonObject.parse(response.body()) : null;
-    return lease == null || lease.object("sessions") == null
+    return lease == null || lease.object(Wire.SessionLease.SESSIONS) == null
         ? null
         : new SessionLease(transport, lease);
   }

@@ -2,6 +2,7 @@ package dev.handfast;
 
 import dev.handfast.internal.Interrupts;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.time.Duration;
 import java.util.LinkedHashMap;
 import java.util.Map;
@@ -12,7 +13,11 @@ final class SessionLeases {
   private static final Duration DEFAULT_DEADLINE = Duration.ofSeconds(60);
   private static final Duration DEADLINE_LEAST = Duration.ofSeconds(4);
   private static final Duration DEADLINE_MOST = Duration.ofHours(1);
-  private static final Set<String> OPTIONS = Set.of("sessions", "deadline_ms", "ack");
+  private static final Set<String> OPTIONS =
+      Set.of(
+          Wire.BeginTransaction.SESSIONS,
+          Wire.BeginTransaction.DEADLINE_MS,
+          Wire.BeginTransaction.ACK);
   private static final Set<String> ACKS = Set.of("applied", "decided");
   private static final int SLOTS_MAX = 64;
 
@@ -25,7 +30,7 @@ final class SessionLeases {
   }
 
   static Duration deadlineOf(Request request) {
-    return request.duration("deadline_ms", DEFAULT_DEADLINE);
+    return request.duration(Wire.BeginTransaction.DEADLINE_MS, DEFAULT_DEADLINE);
   }
 
   /** Returns null if the block must open at the node. */
@@ -40,7 +45,7 @@ final class SessionLeases {
   LeaseSlot slotForMethod(Request request, String local) {
     Duration deadline = deadlineOf(request);
     if (!OPTIONS.containsAll(request.fields.keySet())
-        || !ACKS.contains(request.fields.getOrDefault("ack", "applied"))
+        || !ACKS.contains(request.fields.getOrDefault(Wire.BeginTransaction.ACK, "applied"))
         || deadline.compareTo(DEADLINE_MOST) > 0
         || Interrupts.isSet()) {
       return null;

@@ -1,6 +1,7 @@
 package dev.handfast;
 
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
 
@@ -31,18 +32,18 @@ record SessionStatements(
       List<String> begin, List<String> guard, List<String> prepare, AtomicBoolean isGuardNeeded) {}
 
   static List<String> beginOf(JsonObject session) {
-    return session.texts("begin").stream().filter(sql -> !sql.equals("BEGIN")).toList();
+    return session.texts(Wire.Session.BEGIN).stream().filter(sql -> !sql.equals("BEGIN")).toList();
   }
 
   static SessionStatements of(JsonObject session) {
     return new SessionStatements(
-        session.text("database"),
+        session.text(Wire.Session.DATABASE),
         beginOf(session),
-        session.texts("prepare"),
-        session.texts("commit"),
-        session.texts("rollback"),
-        session.texts("reset"),
-        session.flag("close"),
+        session.texts(Wire.Session.PREPARE),
+        session.texts(Wire.Session.COMMIT),
+        session.texts(Wire.Session.ROLLBACK),
+        session.texts(Wire.Session.RESET),
+        session.flag(Wire.Session.CLOSE),
         null);
   }
 }

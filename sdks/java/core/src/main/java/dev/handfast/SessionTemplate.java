@@ -1,6 +1,7 @@
 package dev.handfast;
 
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -30,9 +31,9 @@ final class SessionTemplate {
     static UnguardedTemplate of(JsonObject given) {
       return new UnguardedTemplate(
           split(SessionStatements.beginOf(given)),
-          split(given.texts("guard")),
-          split(given.texts("prepare")),
-          split(given.texts("decide")));
+          split(given.texts(Wire.UnguardedSession.GUARD)),
+          split(given.texts(Wire.UnguardedSession.PREPARE)),
+          split(given.texts(Wire.UnguardedSession.DECIDE)));
     }
   }
 
@@ -51,16 +52,20 @@ final class SessionTemplate {
   private final AtomicBoolean isGuardNeeded = new AtomicBoolean();
 
   SessionTemplate(JsonObject template) {
-    letter = template.text("letter");
-    whole = SessionStatements.of(template.object("session"));
+    letter = template.text(Wire.SessionTemplate.LETTER);
+    whole = SessionStatements.of(template.object(Wire.SessionTemplate.SESSION));
     begin = split(whole.begin());
     prepare = split(whole.prepare());
     commit = split(whole.commit());
     rollback = split(whole.rollback());
     reset = split(whole.reset());
-    decidesOnlyAlone = template.texts("decide").isEmpty();
-    decide = split(decidesOnlyAlone ? template.texts("decide_alone") : template.texts("decide"));
-    JsonObject faster = template.object("unguarded");
+    decidesOnlyAlone = template.texts(Wire.SessionTemplate.DECIDE).isEmpty();
+    decide =
+        split(
+            decidesOnlyAlone
+                ? template.texts(Wire.SessionTemplate.DECIDE_ALONE)
+                : template.texts(Wire.SessionTemplate.DECIDE));
+    JsonObject faster = template.object(Wire.SessionTemplate.UNGUARDED);
     unguarded = faster == null ? null : UnguardedTemplate.of(faster);
   }
 

@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Wire;
 import java.util.Arrays;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -32,12 +33,12 @@ public final class Sql {
 
   /** The number of rows that it must change or return. */
   public Sql rows(long count) {
-    return with("rows", count);
+    return with(Wire.Statement.ROWS, count);
   }
 
   /** Includes its rows in {@link Result#rows}. */
   public Sql returns() {
-    return with("returns", true);
+    return with(Wire.Statement.RETURNS, true);
   }
 
   private Sql with(String option, Object value) {

@@ -1,6 +1,7 @@
 package dev.handfast;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -15,9 +16,11 @@ import java.time.OffsetDateTime;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
+import java.util.regex.MatchResult;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.BeforeAll;
@@ -90,45 +93,22 @@ class OpenApiTest {
     }
   }
 
+  /** The compiler checks the names in {@code Wire}, which has no types. */
   @Test
-  void eachFieldThatIsReadIsInAResponse() throws IOException {
-    List<JsonObject> responses =
-        Stream.of(
-                "Transaction",
-                "TransactionPage",
-                "TransactionLine",
-                "CurrentStep",
-                "StepFailure",
-                "BranchView",
-                "ItemsView",
-                "AbortReason",
-                "Waiting",
-                "ResultSet",
-                "Session",
-                "SessionLease",
-                "SessionTemplate",
-                "UnguardedSession",
-                "Problem",
-                "Receipt")
-            .map(name -> schemas.object(name).object("properties"))
-            .toList();
-    Pattern read =
-        Pattern.compile("\\.(" + String.join("|", READ_AS.keySet()) + ")\\(\"(\\w+)\"\\)");
-    for (String file :
-        ("AbortedException Callee Handfast Member NodeCalls Opener Outcome ProblemException "
-                + "Result RunIterator RunSummary SessionLease SessionStatements SessionTemplate")
-            .split(" ")) {
-      String code = Files.readString(Path.of("../core/src/main/java/dev/handfast", file + ".java"));
-      read.matcher(code)
-          .results()
-          .forEach(
-              found ->
-                  assertTrue(
-                      responses.stream()
-                          .map(fields -> fields.object(found.group(2)))
-                          .anyMatch(
-                              field -> field != null && allows(field, READ_AS.get(found.group(1)))),
-                      file + found.group()));
+  void eachFieldIsReadAsItsType() throws IOException {
+    String readers = String.join("|", READ_AS.keySet());
+    Pattern read = Pattern.compile("\\.(" + readers + ")\\(\\s*(?:Wire\\.)?(\\w+)\\.(\\w+)\\)");
+    List<MatchResult> reads = new ArrayList<>();
+    try (Stream<Path> files = Files.walk(Path.of("../core/src/main/java"))) {
+      for (Path file : files.filter(Files::isRegularFile).toList()) {
+        read.matcher(Files.readString(file)).results().forEach(reads::add);
+      }
+    }
+    assertFalse(reads.isEmpty());
+    for (MatchResult found : reads) {
+      String key = found.group(3).toLowerCase(Locale.ROOT);
+      String type = READ_AS.get(found.group(1));
+      assertTrue(hasField(schemas.object(found.group(2)), key, type), found.group());
     }
   }
 
@@ -190,19 +170,31 @@ class OpenApiTest {
     return value instanceof List ? "array" : "object";
   }
 
+  private static boolean hasField(JsonObject schema, String key, String type) {
+    return forms(schema)
+        .map(form -> form.object("properties"))
+        .filter(fields -> fields != null && fields.object(key) != null)
+        .anyMatch(fields -> allows(fields.object(key), type));
+  }
+
   private static boolean allows(JsonObject schema, String type) {
+    return forms(schema)
+        .anyMatch(
+            form ->
+                form.get("type") == null
+                    || form.text("type").equals(type)
+                    || form.texts("type").contains(type));
+  }
+
+  /** The alternatives or parts of a schema, or else the schema itself. */
+  private static Stream<JsonObject> forms(JsonObject schema) {
     if (schema.get("$ref") instanceof String ref) {
-      return allows(schemas.object(ref.substring(ref.lastIndexOf('/') + 1)), type);
+      return forms(schemas.object(ref.substring(ref.lastIndexOf('/') + 1)));
     }
-    List<JsonObject> forms =
+    List<JsonObject> parts =
         Stream.of("oneOf", "anyOf", "allOf")
             .flatMap(word -> schema.objects(word).stream())
             .toList();
-    if (!forms.isEmpty()) {
-      return forms.stream().anyMatch(form -> allows(form, type));
-    }
-    return schema.get("type") == null
-        || schema.text("type").equals(type)
-        || schema.texts("type").contains(type);
+    return parts.isEmpty() ? Stream.of(schema) : parts.stream().flatMap(OpenApiTest::forms);
   }
 }

@@ -1,6 +1,7 @@
 package dev.handfast.event;
 
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.Map;
@@ -28,7 +29,7 @@ public final class ConsumerGroup {
       throw new IllegalArgumentException("a group cannot select one stream: give a prefix");
     }
     ConsumerGroup group = new ConsumerGroup(name, filter.query());
-    return filter.prefix.isEmpty() ? group : group.with("prefix", filter.prefix);
+    return filter.prefix.isEmpty() ? group : group.with(Wire.GroupSettings.PREFIX, filter.prefix);
   }
 
   /** A group that somebody else has created, whatever its settings. */
@@ -38,34 +39,36 @@ public final class ConsumerGroup {
 
   /** Begins with the first event that is appended after the group is created. */
   public ConsumerGroup fromEnd() {
-    return with("from", "end");
+    return with(Wire.GroupSettings.FROM, "end");
   }
 
   /** Orders events by their first tag that begins with this, and not by their stream. */
   public ConsumerGroup keyTag(String start) {
-    return with("key", Map.of("tag", start));
+    return with(Wire.GroupSettings.KEY, Map.of(Wire.GroupKey.TAG, start));
   }
 
   /** How often an event is tried before its key is parked. The default is 5. */
   public ConsumerGroup attempts(int most) {
-    return withRetry("attempts", most);
+    return withRetry(Wire.GroupRetry.ATTEMPTS, most);
   }
 
   /** The wait after a failure, which doubles each time. The defaults are 1 s and 1 minute. */
   public ConsumerGroup backoff(Duration first, Duration longest) {
-    return withRetry("first_ms", first.toMillis()).withRetry("cap_ms", longest.toMillis());
+    return withRetry(Wire.GroupRetry.FIRST_MS, first.toMillis())
+        .withRetry(Wire.GroupRetry.CAP_MS, longest.toMillis());
   }
 
   /** Parks an event whose chain of causes repeats. A participant's group always does that. */
   public ConsumerGroup stopLoops() {
-    return with("stop_loops", true);
+    return with(Wire.GroupSettings.STOP_LOOPS, true);
   }
 
   private ConsumerGroup withRetry(String field, long value) {
-    JsonObject earlier = settings == null ? null : JsonObject.of(settings.get("retry"));
+    JsonObject earlier =
+        settings == null ? null : JsonObject.of(settings.get(Wire.GroupSettings.RETRY));
     Map<String, Object> retry = new HashMap<>(earlier == null ? Map.of() : earlier.map());
     retry.put(field, value);
-    return with("retry", retry);
+    return with(Wire.GroupSettings.RETRY, retry);
   }
 
   private ConsumerGroup with(String field, Object value) {

@@ -1,5 +1,6 @@
 package dev.handfast.event;
 
+import dev.handfast.internal.Wire;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -49,7 +50,8 @@ public final class EventFilter {
 
   /** The fields {@code types} and {@code tags}, unless they are empty. */
   Map<String, Object> query() {
-    Map<String, Object> query = new HashMap<>(Map.of("types", types, "tags", tags));
+    Map<String, Object> query =
+        new HashMap<>(Map.of(Wire.EventQuery.TYPES, types, Wire.EventQuery.TAGS, tags));
     query.values().removeIf(List.of()::equals);
     return query;
   }

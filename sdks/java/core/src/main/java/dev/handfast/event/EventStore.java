@@ -16,6 +16,7 @@ import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.net.URLEncoder;
 import java.time.Duration;
 import java.util.HashMap;
@@ -77,8 +78,13 @@ public final class EventStore {
     }
     JsonObject done = Internals.get().decode(response, "POST");
     Map<String, Long> versions = new HashMap<>();
-    done.object("versions").map().forEach((stream, last) -> versions.put(stream, (Long) last));
-    return new Appended(done.number("position"), Map.copyOf(versions), done.flag("repeated"));
+    done.object(Wire.AppendedEvents.VERSIONS)
+        .map()
+        .forEach((stream, last) -> versions.put(stream, (Long) last));
+    return new Appended(
+        done.number(Wire.AppendedEvents.POSITION),
+        Map.copyOf(versions),
+        done.flag(Wire.AppendedEvents.REPEATED));
   }
 
   private static boolean isPassingRefusal(Response response) {
@@ -88,7 +94,7 @@ public final class EventStore {
   /** The position of the last event, or 0 if there is none. */
   public long lastPosition() {
     // No event is so late.
-    return get("/v1/events?limit=1&since_ms=" + Long.MAX_VALUE).number("next");
+    return get("/v1/events?limit=1&since_ms=" + Long.MAX_VALUE).number(Wire.EventPage.NEXT);
   }
 
   /** Is {@link #readStream(String, long)} from the first event on. */
@@ -117,8 +123,12 @@ public final class EventStore {
               return null;
             }
             JsonObject page = Internals.get().decode(response, "GET");
-            last = Math.min(last, page.object("stream").number("last"));
-            from = page.get("next") == null ? last + 1 : page.number("next");
+            last =
+                Math.min(last, page.object(Wire.StreamPage.STREAM).number(Wire.StreamState.LAST));
+            from =
+                page.get(Wire.StreamPage.NEXT) == null
+                    ? last + 1
+                    : page.number(Wire.StreamPage.NEXT);
             return eventsIn(page).stream().filter(event -> event.version() <= last).toList();
           }
         };
@@ -195,11 +205,13 @@ public final class EventStore {
         eventsIn(page).stream()
             .filter(event -> !filter.isOneStream || event.stream().equals(filter.prefix))
             .toList();
-    return new Page(events, page.number("next"));
+    return new Page(events, page.number(Wire.EventPage.NEXT));
   }
 
   private List<StoredEvent> eventsIn(JsonObject page) {
-    return page.objects("events").stream().map(event -> new StoredEvent(event, codec)).toList();
+    return page.objects(Wire.EventPage.EVENTS).stream()
+        .map(event -> new StoredEvent(event, codec))
+        .toList();
   }
 
   private JsonObject get(String path) {

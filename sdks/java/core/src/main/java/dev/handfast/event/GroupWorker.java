@@ -9,6 +9,7 @@ import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Renewal;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import dev.handfast.service.Database;
 import java.lang.System.Logger.Level;
 import java.sql.Connection;
@@ -150,12 +151,12 @@ public final class GroupWorker extends EventConsumer {
     // The lease is counted from the request, so the wait must leave most of it.
     long waitMillis = Math.min(TAKE_WAIT.toMillis(), lease.toMillis() / 4);
     Map<String, Object> body = new LinkedHashMap<>();
-    body.put("worker", "java:" + ProcessHandle.current().pid());
-    body.put("limit", batchSize);
-    body.put("lease_ms", lease.toMillis());
-    body.put("wait_ms", waitMillis);
+    body.put(Wire.TakeEvents.WORKER, "java:" + ProcessHandle.current().pid());
+    body.put(Wire.TakeEvents.LIMIT, batchSize);
+    body.put(Wire.TakeEvents.LEASE_MS, lease.toMillis());
+    body.put(Wire.TakeEvents.WAIT_MS, waitMillis);
     // The same request gets the events whose response was lost.
-    body.put("request", UUID.randomUUID().toString());
+    body.put(Wire.TakeEvents.REQUEST, UUID.randomUUID().toString());
     NodeRequest take = NodeRequest.of("POST", path + ":take", body);
     Backoff backoff = new Backoff(FIRST_PAUSE, EventStore.FOREVER);
     while (!isStopping()) {
@@ -163,7 +164,7 @@ public final class GroupWorker extends EventConsumer {
       Response response = store.transport.send(take.nodeTime(Duration.ofMillis(waitMillis)));
       JsonObject taken = response.isSuccess() ? JsonObject.parse(response.body()) : null;
       if (taken != null) {
-        if (!taken.list("events").isEmpty()) {
+        if (!taken.list(Wire.TakenEvents.EVENTS).isEmpty()) {
           new Batch(taken, sent).handle(lanes);
         }
         return;
@@ -183,16 +184,21 @@ public final class GroupWorker extends EventConsumer {
 
     Batch(JsonObject taken, long sentNanos) {
       Map<String, List<StoredEvent>> byKey = new LinkedHashMap<>();
-      for (JsonObject each : taken.objects("events")) {
+      for (JsonObject each : taken.objects(Wire.TakenEvents.EVENTS)) {
         byKey
-            .computeIfAbsent(each.text("key"), key -> new ArrayList<>())
-            .add(new StoredEvent(each.object("event"), store.codec));
+            .computeIfAbsent(each.text(Wire.TakenEvent.KEY), key -> new ArrayList<>())
+            .add(new StoredEvent(each.object(Wire.TakenEvent.EVENT), store.codec));
       }
       keys = new ConcurrentLinkedQueue<>(byKey.values());
-      leaseId = taken.text("lease");
-      Map<String, String> body = Map.of("lease", leaseId);
+      leaseId = taken.text(Wire.TakenEvents.LEASE);
+      Map<String, String> body = Map.of(Wire.RenewEvents.LEASE, leaseId);
       renewal =
-          new Renewal(store.transport, path + ":renew", body, taken.number("lease_ms"), sentNanos);
+          new Renewal(
+              store.transport,
+              path + ":renew",
+              body,
+              taken.number(Wire.TakenEvents.LEASE_MS),
+              sentNanos);
     }
 
     void handle(ExecutorService lanes) {
@@ -210,7 +216,14 @@ public final class GroupWorker extends EventConsumer {
       }
       if (hasLeftEvents || isDatabaseAway) {
         // If this fails, others get the events when the lease is over.
-        Object body = Map.of("lease", leaseId, "positions", List.of(), "release", true);
+        Object body =
+            Map.of(
+                Wire.EventsDone.LEASE,
+                leaseId,
+                Wire.EventsDone.POSITIONS,
+                List.of(),
+                Wire.EventsDone.RELEASE,
+                true);
         NodeRequest release = NodeRequest.of("POST", path + ":done", body);
         store.transport.send(release.timeout(Transport.ONE_ROUND));
       }
@@ -245,10 +258,22 @@ public final class GroupWorker extends EventConsumer {
         LOG.log(Level.ERROR, GroupWorker.this + " has failed to handle " + event, e);
         report(
             ":failed",
-            Map.of("lease", leaseId, "position", event.position(), "reason", reasonOf(e)));
+            Map.of(
+                Wire.EventFailed.LEASE,
+                leaseId,
+                Wire.EventFailed.POSITION,
+                event.position(),
+                Wire.EventFailed.REASON,
+                reasonOf(e)));
         return false;
       }
-      report(":done", Map.of("lease", leaseId, "positions", List.of(event.position())));
+      report(
+          ":done",
+          Map.of(
+              Wire.EventsDone.LEASE,
+              leaseId,
+              Wire.EventsDone.POSITIONS,
+              List.of(event.position())));
       return true;
     }
 

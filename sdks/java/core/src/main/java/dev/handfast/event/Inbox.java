@@ -8,6 +8,7 @@ import dev.handfast.internal.Internals;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Sha256;
+import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.service.Database;
@@ -35,7 +36,8 @@ final class Inbox implements GroupWorker.Handler {
   private static final int BYTES_MAX = 60_000;
   private static final int NAME_BYTES_MAX = 256;
   private static final int PROBE_SECONDS = 5;
-  private static final List<String> EMITTED_FIELDS = List.of("stream", "type", "data");
+  private static final List<String> EMITTED_FIELDS =
+      List.of(Wire.NewEvent.STREAM, Wire.NewEvent.TYPE, Wire.NewEvent.DATA);
 
   private final EventStore store;
   private final String name;
@@ -129,8 +131,8 @@ final class Inbox implements GroupWorker.Handler {
         throw new IllegalArgumentException(
             "an emitted event has " + event.keySet() + ": give it only a stream, a type and data");
       }
-      checkName((String) event.get("stream"));
-      checkName((String) event.get("type"));
+      checkName((String) event.get(Wire.NewEvent.STREAM));
+      checkName((String) event.get(Wire.NewEvent.TYPE));
     }
     byte[] json = Json.write(events.stream().map(Inbox::inOrder).toList()).getBytes(UTF_8);
     int size = json.length + Json.write(cause).getBytes(UTF_8).length;
@@ -159,12 +161,12 @@ final class Inbox implements GroupWorker.Handler {
     List<Object> events = new ArrayList<>();
     for (Object each : stored) {
       Map<String, Object> event = new HashMap<>(JsonObject.of(each).map());
-      event.put("id", gid + "/" + events.size());
-      event.put("metadata", metadata);
+      event.put(Wire.NewEvent.ID, gid + "/" + events.size());
+      event.put(Wire.NewEvent.METADATA, metadata);
       events.add(event);
     }
     if (!events.isEmpty()) {
-      store.send(Map.of("events", events));
+      store.send(Map.of(Wire.AppendEvents.EVENTS, events));
     }
   }
 }

@@ -5,6 +5,7 @@ import dev.handfast.ProblemException;
 import dev.handfast.internal.Backoff;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.LocalTransaction;
 import dev.handfast.internal.barrier.ProjectionRow;
 import dev.handfast.internal.barrier.ProjectionRow.MismatchException;
@@ -211,9 +212,16 @@ public final class ReadModel extends EventConsumer {
     void report(String error) {
       reportDueNanos = System.nanoTime() + TICK.toNanos();
       Map<String, Object> progress =
-          new HashMap<>(Map.of("version", 1, "position", position, "live", true));
+          new HashMap<>(
+              Map.of(
+                  Wire.ProjectionProgress.VERSION,
+                  1,
+                  Wire.ProjectionProgress.POSITION,
+                  position,
+                  Wire.ProjectionProgress.LIVE,
+                  true));
       if (error != null) {
-        progress.put("error", error);
+        progress.put(Wire.ProjectionProgress.ERROR, error);
       }
       NodeRequest request = NodeRequest.of("PUT", "/v1/projections/" + row.name(), progress);
       store.transport.send(request.timeout(Transport.ONE_ROUND));

@@ -3,6 +3,7 @@ package dev.handfast.event;
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 import java.lang.reflect.Type;
 import java.time.Instant;
 import java.time.OffsetDateTime;
@@ -21,70 +22,71 @@ public final class StoredEvent {
 
   /** Its number in the whole store, from 1. */
   public long position() {
-    return fields.number("position");
+    return fields.number(Wire.StoredEvent.POSITION);
   }
 
   public String stream() {
-    return fields.text("stream");
+    return fields.text(Wire.StoredEvent.STREAM);
   }
 
   /** Its number in its stream, from 1. */
   public long version() {
-    return fields.number("version");
+    return fields.number(Wire.StoredEvent.VERSION);
   }
 
   public String type() {
-    return fields.text("type");
+    return fields.text(Wire.StoredEvent.TYPE);
   }
 
   /** When the node appended it. */
   public Instant appendedAt() {
-    return Instant.ofEpochMilli(fields.number("at_ms"));
+    return Instant.ofEpochMilli(fields.number(Wire.StoredEvent.AT_MS));
   }
 
   /** When it happened, if it was appended with a time. */
   public Optional<OffsetDateTime> time() {
-    return text(fields, "time").map(OffsetDateTime::parse);
+    return text(fields, Wire.StoredEvent.TIME).map(OffsetDateTime::parse);
   }
 
   /** The name that no other event has, if it was appended with one. */
   public Optional<String> id() {
-    return text(fields, "id");
+    return text(fields, Wire.StoredEvent.ID);
   }
 
   public List<String> tags() {
-    return fields.texts("tags");
+    return fields.texts(Wire.StoredEvent.TAGS);
   }
 
   /** The version of its type's schema that the data has, or 0 if the type has no schema. */
   public int schemaVersion() {
-    return (int) fields.number("schema_version");
+    return (int) fields.number(Wire.StoredEvent.SCHEMA_VERSION);
   }
 
   /** The data, with all digits. It is null if there is none. */
   public <T> T data(Class<T> type) {
-    return read(fields.get("data"), type);
+    return read(fields.get(Wire.StoredEvent.DATA), type);
   }
 
   /** The data as a generic type. */
   public <T> T data(Type type) {
-    return read(fields.get("data"), type);
+    return read(fields.get(Wire.StoredEvent.DATA), type);
   }
 
   /** The metadata. It is null if there is none. */
   public <T> T metadata(Class<T> type) {
-    return read(fields.get("metadata"), type);
+    return read(fields.get(Wire.StoredEvent.METADATA), type);
   }
 
   /** The personal data of a subject. It is empty if there is none, or the subject is forgotten. */
   public <T> Optional<T> personal(String subject, Class<T> type) {
-    return Optional.ofNullable(fields.object("personal"))
+    return Optional.ofNullable(fields.object(Wire.StoredEvent.PERSONAL))
         .map(bySubject -> bySubject.get(subject))
         .map(value -> read(value, type));
   }
 
   Optional<String> metadataText(String name) {
-    return Optional.ofNullable(fields.object("metadata")).flatMap(found -> text(found, name));
+    return Optional.ofNullable(fields.object(Wire.StoredEvent.METADATA))
+        .flatMap(found -> text(found, name));
   }
 
   private static Optional<String> text(JsonObject object, String name) {

@@ -14,6 +14,7 @@ import dev.handfast.internal.Renewal;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Sha256;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.lang.System.Logger.Level;
 import java.net.URI;
 import java.net.URISyntaxException;
@@ -96,21 +97,26 @@ public final class KeyRun {
     this.head = head;
     this.key = key;
     this.grant = grant;
-    this.path = Keys.pathOf(grant.text("scope"), key);
-    Map<String, String> owner = Map.of("owner", grant.text("owner"));
+    this.path = Keys.pathOf(grant.text(Wire.KeyRun.SCOPE), key);
+    Map<String, String> owner = Map.of(Wire.RenewKey.OWNER, grant.text(Wire.KeyRun.OWNER));
     this.renewal =
-        new Renewal(transport, path + ":renew", owner, grant.number("lease_ms"), System.nanoTime());
+        new Renewal(
+            transport,
+            path + ":renew",
+            owner,
+            grant.number(Wire.KeyRun.LEASE_MS),
+            System.nanoTime());
   }
 
   /** The number of this run. It is above 1 if an earlier one has ended without a response. */
   public int attempt() {
-    return (int) grant.number("attempt");
+    return (int) grant.number(Wire.KeyRun.ATTEMPT);
   }
 
   /** A UUID for a call to another service, which is the same in every run of this request. */
   public String key(String name) {
     byte[][] texts =
-        Stream.of(grant.text("scope"), key, name)
+        Stream.of(grant.text(Wire.KeyRun.SCOPE), key, name)
             .map(text -> Fingerprint.sized(text.getBytes(UTF_8)))
             .toArray(byte[][]::new);
     byte[] sum = Sha256.of(Fingerprint.joined(texts));
@@ -135,9 +141,9 @@ public final class KeyRun {
     if (!steps.add(name)) {
       throw new IllegalArgumentException("there is already a step `" + name + "`: rename one");
     }
-    for (JsonObject point : grant.objects("points")) {
-      if (point.text("name").equals(name)) {
-        return codec.lossless().read(jsonOf(point.get("data")), type);
+    for (JsonObject point : grant.objects(Wire.KeyRun.POINTS)) {
+      if (point.text(Wire.RecoveryPoint.NAME).equals(name)) {
+        return codec.lossless().read(jsonOf(point.get(Wire.RecoveryPoint.DATA)), type);
       }
     }
     if (renewal.hasEnded()) {
@@ -163,11 +169,16 @@ public final class KeyRun {
   }
 
   private void record(String name, String json) {
-    Map<String, Object> point = new HashMap<>(Map.of("name", name));
+    Map<String, Object> point = new HashMap<>(Map.of(Wire.RecoveryPoint.NAME, name));
     Object tree = Json.parse(json);
-    point.put("data", isKeptExactly(tree) ? tree : Map.of(AS_TEXT, json));
-    Object body = Map.of("owner", grant.text("owner"), "point", point);
-    Duration lease = Duration.ofMillis(grant.number("lease_ms"));
+    point.put(Wire.RecoveryPoint.DATA, isKeptExactly(tree) ? tree : Map.of(AS_TEXT, json));
+    Object body =
+        Map.of(
+            Wire.CheckpointKey.OWNER,
+            grant.text(Wire.KeyRun.OWNER),
+            Wire.CheckpointKey.POINT,
+            point);
+    Duration lease = Duration.ofMillis(grant.number(Wire.KeyRun.LEASE_MS));
     Response response =
         transport.send(NodeRequest.of("POST", path + ":checkpoint", body).timeout(lease));
     if (!response.isSuccess()) {
@@ -195,7 +206,11 @@ public final class KeyRun {
     }
     Storage storage = finish(how, reply.toStored(rule));
     if (storage == Storage.REFUSED) {
-      Storage omitted = finish(how, Map.of("status", reply.status(), "omitted", true));
+      Storage omitted =
+          finish(
+              how,
+              Map.of(
+                  Wire.StoredResponse.STATUS, reply.status(), Wire.StoredResponse.OMITTED, true));
       storage = omitted == Storage.SUPERSEDED ? omitted : storage;
     }
     if (storage != Storage.AS_INTENDED) {
@@ -240,10 +255,11 @@ public final class KeyRun {
   }
 
   private Storage finish(End how, Map<String, Object> response) {
-    Map<String, Object> body = new HashMap<>(Map.of("owner", grant.text("owner")));
-    body.put("end", how.name().toLowerCase(Locale.ROOT));
+    Map<String, Object> body =
+        new HashMap<>(Map.of(Wire.CompleteKey.OWNER, grant.text(Wire.KeyRun.OWNER)));
+    body.put(Wire.CompleteKey.END, how.name().toLowerCase(Locale.ROOT));
     if (response != null) {
-      body.put("response", response);
+      body.put(Wire.CompleteKey.RESPONSE, response);
     }
     NodeRequest request = NodeRequest.of("POST", path + ":complete", body);
     Storage storage = Interrupts.deferred(() -> tell(request));

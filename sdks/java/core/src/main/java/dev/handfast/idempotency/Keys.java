@@ -10,6 +10,7 @@ import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Renewal;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -95,29 +96,30 @@ final class Keys {
     }
     Fingerprint fingerprint = Fingerprint.of(rule, head, body);
     Map<String, Object> begin = bodyOf(fingerprint.parts(), caller);
-    begin.put("if_unknown", rule.runsIfUnknown ? "run" : "refuse");
-    begin.put("request", UUID.randomUUID().toString());
+    begin.put(Wire.BeginKey.IF_UNKNOWN, rule.runsIfUnknown ? "run" : "refuse");
+    begin.put(Wire.BeginKey.REQUEST, UUID.randomUUID().toString());
     if (rule.lease != null) {
-      begin.put("lease_ms", rule.lease.toMillis());
+      begin.put(Wire.BeginKey.LEASE_MS, rule.lease.toMillis());
     }
     if (rule.retain != null) {
-      begin.put("retain_ms", rule.retain.toMillis());
+      begin.put(Wire.BeginKey.RETAIN_MS, rule.retain.toMillis());
     }
     Response response = askAndWait(key, begin, rule.wait);
     JsonObject begun = bodyIn(response);
     if (begun != null) {
-      return begun.text("state").equals("done")
+      return begun.text(Wire.BegunKey.STATE).equals("done")
           ? Reply.replayed(rule, begun)
           : new Admitted(new KeyRun(transport, codec, rule, head, key, begun));
     } else if (response.code().equals("key_running") && rule.acceptsIfRunning) {
       String route = "/" + head.method() + head.path();
       return Reply.accepted(head.root() + POLL_ROOT + Transport.escape(key) + route);
     } else if (response.code().equals("key_reused")) {
-      return reused(rule, response.problem().texts("differs"), fingerprint.isOfWholeBody());
+      return reused(
+          rule, response.problem().texts(Wire.Problem.DIFFERS), fingerprint.isOfWholeBody());
     } else if (isAboutKey(response)) {
       return refuse(rule, response.code());
     } else if (response.problem() != null && List.of(400, 413, 422).contains(response.status())) {
-      String detail = response.problem().text("detail") + ". The request did not run.";
+      String detail = response.problem().text(Wire.Problem.DETAIL) + ". The request did not run.";
       return Refusal.KEYS_REFUSED.reply(rule, detail);
     }
     LOG.log(Level.WARNING, "idempotency keys are not available: " + response.why());
@@ -142,7 +144,7 @@ final class Keys {
     }
     Map<String, String> route = Fingerprint.ofRoute(rule, head, polled.group(2), polled.group(3));
     Response response =
-        ask(key, plus(bodyOf(route, Fingerprint.callerOf(rule, head)), "look", true));
+        ask(key, plus(bodyOf(route, Fingerprint.callerOf(rule, head)), Wire.BeginKey.LOOK, true));
     JsonObject done = bodyIn(response);
     if (done != null) {
       return Reply.replayed(rule, done);
@@ -180,12 +182,12 @@ final class Keys {
             .distinct()
             .toList();
     String detail = "The key was used for a request with another " + String.join(", ", parts) + ".";
-    return Refusal.KEY_REUSED.reply(rule, detail, Map.of("differs", parts));
+    return Refusal.KEY_REUSED.reply(rule, detail, Map.of(Wire.Problem.DIFFERS, parts));
   }
 
   private static Map<String, Object> bodyOf(Map<String, String> fingerprint, String caller) {
-    Map<String, Object> body = new HashMap<>(Map.of("fingerprint", fingerprint));
-    return caller == null ? body : plus(body, "caller", caller);
+    Map<String, Object> body = new HashMap<>(Map.of(Wire.BeginKey.FINGERPRINT, fingerprint));
+    return caller == null ? body : plus(body, Wire.BeginKey.CALLER, caller);
   }
 
   private static Map<String, Object> plus(Map<String, Object> body, String name, Object value) {
@@ -203,7 +205,7 @@ final class Keys {
   }
 
   private Response ask(String key, Map<String, Object> body) {
-    Duration wait = Duration.ofMillis((Long) body.getOrDefault("wait_ms", 0L));
+    Duration wait = Duration.ofMillis((Long) body.getOrDefault(Wire.BeginKey.WAIT_MS, 0L));
     String path = pathOf(service, key) + ":begin";
     return transport.send(NodeRequest.of("POST", path, body).nodeTime(wait));
   }
@@ -217,7 +219,8 @@ final class Keys {
       long leftMillis = Durations.wholeMillis(wait.minusNanos(System.nanoTime() - began));
       wasLast = leftMillis <= WAIT_MILLIS_MAX;
       if (leftMillis > 0) {
-        response = ask(key, plus(begin, "wait_ms", Math.min(leftMillis, WAIT_MILLIS_MAX)));
+        response =
+            ask(key, plus(begin, Wire.BeginKey.WAIT_MS, Math.min(leftMillis, WAIT_MILLIS_MAX)));
       }
     }
     return response;
@@ -231,7 +234,7 @@ final class Keys {
             Backoff backoff = new Backoff(KeyRun.FIRST_PAUSE, KeyRun.KEEP_TRYING);
             boolean isDone;
             do {
-              isDone = giveBack(key, plus(begin, "if_unknown", "refuse"));
+              isDone = giveBack(key, plus(begin, Wire.BeginKey.IF_UNKNOWN, "refuse"));
             } while (!isDone && backoff.pause());
           } finally {
             followUps.release();
@@ -245,14 +248,16 @@ final class Keys {
   /** Returns false if the node is still away. */
   private boolean giveBack(String key, Map<String, Object> begin) {
     // The look comes first, so that a begin that never arrived creates no key.
-    Response response = ask(key, plus(begin, "look", true));
+    Response response = ask(key, plus(begin, Wire.BeginKey.LOOK, true));
     if (response.code().equals("key_running")) {
       // The begin's `request` gets its own run, and no other.
       response = ask(key, begin);
       JsonObject run = bodyIn(response);
-      if (run != null && run.text("state").equals("running")) {
-        String path = pathOf(run.text("scope"), key) + ":complete";
-        Object body = Map.of("owner", run.text("owner"), "end", "retry");
+      if (run != null && run.text(Wire.BegunKey.STATE).equals("running")) {
+        String path = pathOf(run.text(Wire.KeyRun.SCOPE), key) + ":complete";
+        Object body =
+            Map.of(
+                Wire.CompleteKey.OWNER, run.text(Wire.KeyRun.OWNER), Wire.CompleteKey.END, "retry");
         response = transport.send(NodeRequest.of("POST", path, body));
       }
     }

@@ -3,6 +3,7 @@ package dev.handfast.idempotency;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.handfast.internal.Json;
+import dev.handfast.internal.Wire;
 import java.util.LinkedHashMap;
 import java.util.Locale;
 import java.util.Map;
@@ -46,13 +47,13 @@ enum Refusal {
   Reply reply(KeyRule rule, String detail, Map<String, Object> moreFields) {
     boolean isRetryable = this == BODY_BROKEN || this == KEY_RUNNING || this == KEYS_AWAY;
     Map<String, Object> problem = new LinkedHashMap<>();
-    problem.put("type", rule.docs.isEmpty() ? "about:blank" : rule.docs);
-    problem.put("status", status);
-    problem.put("code", name().toLowerCase(Locale.ROOT));
-    problem.put("title", title.replace("{}", rule.keyHeader));
-    problem.put("detail", detail);
-    problem.put("cure", cure.replace("{}", rule.keyHeader));
-    problem.put("retryable", isRetryable);
+    problem.put(Wire.Problem.TYPE, rule.docs.isEmpty() ? "about:blank" : rule.docs);
+    problem.put(Wire.Problem.STATUS, status);
+    problem.put(Wire.Problem.CODE, name().toLowerCase(Locale.ROOT));
+    problem.put(Wire.Problem.TITLE, title.replace("{}", rule.keyHeader));
+    problem.put(Wire.Problem.DETAIL, detail);
+    problem.put(Wire.Problem.CURE, cure.replace("{}", rule.keyHeader));
+    problem.put(Wire.Problem.RETRYABLE, isRetryable);
     problem.putAll(moreFields);
     Map<String, String> headers = new LinkedHashMap<>();
     headers.put("content-type", "application/problem+json");

@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 import java.nio.ByteBuffer;
 import java.nio.charset.CharacterCodingException;
 import java.time.Instant;
@@ -50,23 +51,29 @@ record Reply(int status, Map<String, String> headers, byte[] body) implements Ke
 
   /** The replay of a key that is done. */
   static Reply replayed(KeyRule rule, JsonObject done) {
-    JsonObject kept = done.object("response");
-    int status = (int) kept.number("status");
+    JsonObject kept = done.object(Wire.KeyReplay.RESPONSE);
+    int status = (int) kept.number(Wire.StoredResponse.STATUS);
     Reply reply;
-    if (kept.flag("omitted")) {
+    if (kept.flag(Wire.StoredResponse.OMITTED)) {
       String detail = "The request has run, with status " + status + ". Its answer was too large.";
       reply = Refusal.ANSWER_OMITTED.reply(rule, detail);
     } else {
       Map<String, String> headers = new LinkedHashMap<>();
-      if (kept.object("headers") != null) {
-        kept.object("headers").map().forEach((name, text) -> headers.put(name, asHeader(text)));
+      if (kept.object(Wire.StoredResponse.HEADERS) != null) {
+        kept.object(Wire.StoredResponse.HEADERS)
+            .map()
+            .forEach((name, text) -> headers.put(name, asHeader(text)));
       }
       headers.put("idempotency-replayed", "true");
-      String text = kept.text("body");
-      byte[] body = kept.flag("base64") ? Base64.getDecoder().decode(text) : text.getBytes(UTF_8);
+      String text = kept.text(Wire.StoredResponse.BODY);
+      byte[] body =
+          kept.flag(Wire.StoredResponse.BASE64)
+              ? Base64.getDecoder().decode(text)
+              : text.getBytes(UTF_8);
       reply = new Reply(status, headers, body);
     }
-    Instant expiry = Instant.ofEpochMilli(Math.min(done.number("expires_at_ms"), LAST_DATE_MILLIS));
+    Instant expiry =
+        Instant.ofEpochMilli(Math.min(done.number(Wire.KeyReplay.EXPIRES_AT_MS), LAST_DATE_MILLIS));
     reply.headers.put("idempotency-expires", HTTP_DATE.format(expiry));
     return reply;
   }
@@ -95,14 +102,21 @@ record Reply(int status, Map<String, String> headers, byte[] body) implements Ke
             kept.put(name, text);
           }
         });
-    Map<String, Object> stored = new HashMap<>(Map.of("status", status, "headers", kept));
+    Map<String, Object> stored =
+        new HashMap<>(
+            Map.of(Wire.StoredResponse.STATUS, status, Wire.StoredResponse.HEADERS, kept));
     String text = body == null ? null : textOf(body);
     if (body == null) {
-      stored.put("omitted", true);
+      stored.put(Wire.StoredResponse.OMITTED, true);
     } else if (text == null) {
-      stored.putAll(Map.of("body", Base64.getEncoder().encodeToString(body), "base64", true));
+      stored.putAll(
+          Map.of(
+              Wire.StoredResponse.BODY,
+              Base64.getEncoder().encodeToString(body),
+              Wire.StoredResponse.BASE64,
+              true));
     } else {
-      stored.put("body", text);
+      stored.put(Wire.StoredResponse.BODY, text);
     }
     return stored;
   }

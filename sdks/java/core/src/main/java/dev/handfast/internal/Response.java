@@ -16,7 +16,7 @@ public record Response(
 
   /** The code of the problem, or an empty string. */
   public String code() {
-    return problem == null ? "" : problem.text("code");
+    return problem == null ? "" : problem.text(Wire.Problem.CODE);
   }
 
   /** Whether a failure has to do with the node or the way to it, and not with the request. */
@@ -26,7 +26,7 @@ public record Response(
         || isFault
         || status == 408
         || status == 429
-        || problem.flag("retryable");
+        || problem.flag(Wire.Problem.RETRYABLE);
   }
 
   /** The same response, after an earlier request that may have had an effect. */

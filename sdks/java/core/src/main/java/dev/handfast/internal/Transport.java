@@ -259,10 +259,12 @@ public final class Transport {
   private static Attempt read(NodeRequest request, HttpResponse<String> received) {
     int status = received.statusCode();
     JsonObject problem = status / 100 == 2 ? null : JsonObject.parse(received.body());
-    if (problem != null && (problem.text("code").isEmpty() || problem.text("title").isEmpty())) {
+    if (problem != null
+        && (problem.text(Wire.Problem.CODE).isEmpty()
+            || problem.text(Wire.Problem.TITLE).isEmpty())) {
       problem = null;
     }
-    String why = problem == null ? "HTTP status " + status : problem.text("detail");
+    String why = problem == null ? "HTTP status " + status : problem.text(Wire.Problem.DETAIL);
     Response response = new Response(status, received.body(), problem, why, false);
     String retryAfter = received.headers().firstValue("Retry-After").orElse("");
     return new Attempt(classify(request.method(), response), response, retryAfter);
@@ -284,7 +286,7 @@ public final class Transport {
       boolean mayPass =
           code.equals("not_written")
               || code.equals("unknown")
-              || response.problem().flag("retryable");
+              || response.problem().flag(Wire.Problem.RETRYABLE);
       if (status == 500 && method.equals("GET") && !mayPass) {
         return Verdict.FINAL;
       }

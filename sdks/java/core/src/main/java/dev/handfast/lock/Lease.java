@@ -8,6 +8,7 @@ import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
@@ -60,8 +61,9 @@ public final class Lease implements AutoCloseable {
   private Lease(Transport transport, String lock, JsonObject granted, Moment sent) {
     this.transport = transport;
     this.path = pathOf(granted);
-    this.fence = new Fence(lock, granted.number("token"));
-    this.term = Term.of(sent, granted.number("waited_ms"), granted.number("ttl_ms"));
+    this.fence = new Fence(lock, granted.number(Wire.Lease.TOKEN));
+    this.term =
+        Term.of(sent, granted.number(Wire.Lease.WAITED_MS), granted.number(Wire.Lease.TTL_MS));
   }
 
   static Lease start(Transport transport, String lock, JsonObject granted, Moment sent) {
@@ -74,7 +76,7 @@ public final class Lease implements AutoCloseable {
   }
 
   static String pathOf(JsonObject granted) {
-    return "/v1/leases/" + Transport.escape(granted.text("lease"));
+    return "/v1/leases/" + Transport.escape(granted.text(Wire.Lease.LEASE));
   }
 
   /** The lock's name and this grant's token, to give to whatever the holder changes. */
@@ -161,7 +163,7 @@ public final class Lease implements AutoCloseable {
       if (hasEnded(response) && !isClosing.get()) {
         lose(response.why());
       } else if (granted != null) {
-        term = Term.of(sent, 0, granted.number("ttl_ms"));
+        term = Term.of(sent, 0, granted.number(Wire.Lease.TTL_MS));
       }
       return granted != null;
     } catch (TimeoutException e) {

@@ -1,5 +1,6 @@
 package dev.handfast.lock;
 
+import dev.handfast.internal.Wire;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.Map;
@@ -27,7 +28,7 @@ public final class LockRequest {
 
   /** How long the lock outlasts a holder that has died. The default is 30 s. */
   public LockRequest ttl(Duration ttl) {
-    return with("ttl_ms", notNegative(ttl).toMillis());
+    return with(Wire.AcquireLock.TTL_MS, notNegative(ttl).toMillis());
   }
 
   /** How long {@link Locks#acquire} waits while others hold the lock. The default is 30 s. */
@@ -37,22 +38,24 @@ public final class LockRequest {
 
   /** Admits other holders that also share the lock. */
   public LockRequest shared() {
-    return with("mode", "shared");
+    return with(Wire.AcquireLock.MODE, "shared");
   }
 
   /** Asks for some of several permits, such as 1 of 5. */
   public LockRequest permits(int count, int of) {
-    return with("mode", Map.of("permits", (long) count, "of", (long) of));
+    return with(
+        Wire.AcquireLock.MODE,
+        Map.of(Wire.LockMode.PERMITS, (long) count, Wire.LockMode.OF, (long) of));
   }
 
   /** A worker's name. With the same for all its locks, the node detects deadlocks. */
   public LockRequest owner(String owner) {
-    return with("owner", Objects.requireNonNull(owner, "owner"));
+    return with(Wire.AcquireLock.OWNER, Objects.requireNonNull(owner, "owner"));
   }
 
   /** Withholds the lock for this time after a loss, for resources without a fence. */
   public LockRequest delay(Duration delay) {
-    return with("delay_ms", notNegative(delay).toMillis());
+    return with(Wire.AcquireLock.DELAY_MS, notNegative(delay).toMillis());
   }
 
   private static Duration notNegative(Duration duration) {
@@ -72,8 +75,9 @@ public final class LockRequest {
   Map<String, Object> newBody() {
     String id = UUID.randomUUID().toString();
     Map<String, Object> body = new HashMap<>(fields);
-    body.put("request", id);
-    body.putIfAbsent("owner", "java:" + ProcessHandle.current().pid() + ":" + id.substring(0, 8));
+    body.put(Wire.AcquireLock.REQUEST, id);
+    body.putIfAbsent(
+        Wire.AcquireLock.OWNER, "java:" + ProcessHandle.current().pid() + ":" + id.substring(0, 8));
     return body;
   }
 }

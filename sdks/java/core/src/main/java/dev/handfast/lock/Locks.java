@@ -10,6 +10,7 @@ import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.time.Duration;
 import java.util.Map;
 import java.util.Optional;
@@ -45,7 +46,7 @@ public final class Locks {
       Duration left = lock.wait.minusNanos(System.nanoTime() - began);
       boolean isLast = left.compareTo(REQUEST_WAIT_MAX) <= 0;
       Duration wait = !isLast ? REQUEST_WAIT_MAX : left.isNegative() ? Duration.ZERO : left;
-      body.put("wait_ms", Durations.wholeMillis(wait));
+      body.put(Wire.AcquireLock.WAIT_MS, Durations.wholeMillis(wait));
       Response response = transport.send(request.nodeTime(wait));
       JsonObject granted = grantIn(response);
       if (granted != null) {
@@ -59,7 +60,7 @@ public final class Locks {
       boolean goesOn = (isHeld ? !isLast : mayPass(response)) && failing.pause();
       if (!goesOn) {
         if (mayBeGranted || response.isSuccess()) {
-          body.put("wait_ms", 0L);
+          body.put(Wire.AcquireLock.WAIT_MS, 0L);
           Interrupts.deferred(() -> takeBack(request));
         }
         throw failureOf(response);
@@ -84,7 +85,7 @@ public final class Locks {
   /** Returns null unless the response has a lease. */
   static JsonObject grantIn(Response response) {
     JsonObject granted = response.isSuccess() ? JsonObject.parse(response.body()) : null;
-    return granted != null && granted.number("ttl_ms") > 0 ? granted : null;
+    return granted != null && granted.number(Wire.Lease.TTL_MS) > 0 ? granted : null;
   }
 
   private static boolean mayPass(Response response) {

@@ -7,6 +7,7 @@ import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Collection;
@@ -56,9 +57,9 @@ final class DecidedRuns {
       if (page == null) {
         return null;
       }
-      page.objects("transactions").stream()
-          .filter(run -> !run.flag("stuck"))
-          .forEach(run -> gids.add(run.text("gid")));
+      page.objects(Wire.TransactionPage.TRANSACTIONS).stream()
+          .filter(run -> !run.flag(Wire.TransactionLine.STUCK))
+          .forEach(run -> gids.add(run.text(Wire.TransactionLine.GID)));
     }
     return gids;
   }

@@ -2,6 +2,7 @@ package dev.handfast.saga;
 
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Internals;
+import dev.handfast.internal.Wire;
 import dev.handfast.internal.frozen.Nothing;
 import dev.handfast.service.CallHook;
 import dev.handfast.service.Database;
@@ -29,7 +30,15 @@ final class Definition {
   private static final long STEP_ATTEMPTS = 10;
   private static final long STEP_WITHIN_MS = 900_000;
   private static final List<String> FIXED_FIELDS =
-      List.of("name", "resource", "kind", "when", "do", "undo", "message", "sql");
+      List.of(
+          Wire.Branch.NAME,
+          Wire.Branch.RESOURCE,
+          Wire.Branch.KIND,
+          Wire.Branch.WHEN,
+          Wire.Branch.DO,
+          Wire.Branch.UNDO,
+          Wire.Branch.MESSAGE,
+          Wire.Branch.SQL);
 
   /** The hook of the one worker or handler that has made this definition, or null. */
   volatile CallHook hook;
@@ -52,12 +61,12 @@ final class Definition {
     Set<Object> names = new HashSet<>();
     for (Output<?> branch : saga.branches) {
       Map<String, Object> fields = new LinkedHashMap<>(branch.fields(codec));
-      if (!names.add(fields.get("name"))) {
-        throw mistake("two branches are named `" + fields.get("name") + "`");
+      if (!names.add(fields.get(Wire.Branch.NAME))) {
+        throw mistake("two branches are named `" + fields.get(Wire.Branch.NAME) + "`");
       }
       if (branch instanceof SagaFunction<?, ?> function) {
         addCalls(function, fields);
-        if (!"aborted".equals(fields.get("when")) && !followsFunction(fields)) {
+        if (!"aborted".equals(fields.get(Wire.Branch.WHEN)) && !followsFunction(fields)) {
           firstFunctions.add(function);
         }
         readOutputs.addAll(function.needs);
@@ -66,12 +75,15 @@ final class Definition {
         }
         functions.put(function.name, function);
       }
-      Object onExhausted = fields.getOrDefault("on_exhausted", saga.defaults.get("on_exhausted"));
-      if ("step".equals(fields.get("kind")) && "pause".equals(onExhausted)) {
+      Object onExhausted =
+          fields.getOrDefault(
+              Wire.Branch.ON_EXHAUSTED, saga.defaults.get(Wire.Defaults.ON_EXHAUSTED));
+      if ("step".equals(fields.get(Wire.Branch.KIND)) && "pause".equals(onExhausted)) {
         pausingSteps.add(branch);
       }
-      if (fields.remove("on_exhausted") instanceof String choice) {
-        stepOptions.put(fields.get("name"), Map.of("on_exhausted", choice));
+      if (fields.remove(Wire.Branch.ON_EXHAUSTED) instanceof String choice) {
+        stepOptions.put(
+            fields.get(Wire.Branch.NAME), Map.of(Wire.StepOptions.ON_EXHAUSTED, choice));
       }
       branches.put(branch, fields);
     }
@@ -138,11 +150,15 @@ final class Definition {
   private boolean followsFunction(Map<String, Object> next) {
     return functions.values().stream()
         .map(branches::get)
-        .filter(one -> "step".equals(one.get("kind")) && !"continue".equals(one.get("on_refusal")))
-        .filter(one -> !one.containsKey("if") && !one.containsKey("for_each"))
+        .filter(
+            one ->
+                "step".equals(one.get(Wire.Branch.KIND))
+                    && !"continue".equals(one.get(Wire.Branch.ON_REFUSAL)))
+        .filter(one -> !one.containsKey(Wire.Branch.IF) && !one.containsKey(Wire.Branch.FOR_EACH))
         .anyMatch(
             one ->
-                !(next.get("after") instanceof List<?> names) || names.contains(one.get("name")));
+                !(next.get(Wire.Branch.AFTER) instanceof List<?> names)
+                    || names.contains(one.get(Wire.Branch.NAME)));
   }
 
   /** Whether no other function may have accepted the input before this one. */
@@ -180,24 +196,26 @@ final class Definition {
         throw mistake("`" + function.name + "` is a function, so `" + field + "` is no option");
       }
     }
-    if (function.hasUndo() && Boolean.TRUE.equals(fields.get("no_return"))) {
+    if (function.hasUndo() && Boolean.TRUE.equals(fields.get(Wire.Branch.NO_RETURN))) {
       throw mistake("the undo of `" + function.name + "` would never run: remove it");
     }
     String call = saga.callOf(saga.name(), saga.version(), function.name);
     Map<String, Object> body = bodyOf(function, fields);
-    fields.put("resource", saga.resource);
-    fields.put("do", Map.of("call", call, "body", body));
+    fields.put(Wire.Branch.RESOURCE, saga.resource);
+    fields.put(Wire.Branch.DO, Map.of(Wire.CallObject.CALL, call, Wire.CallObject.BODY, body));
     if (function.hasUndo()) {
-      fields.put("undo", Map.of("call", call, "body", undoBodyOf(function, body)));
+      fields.put(
+          Wire.Branch.UNDO,
+          Map.of(Wire.CallObject.CALL, call, Wire.CallObject.BODY, undoBodyOf(function, body)));
     }
     if (saga.runsInWorkers()) {
       addTimeouts(function, fields);
     } else if (!(function instanceof Delivery)) {
       Map<Object, Object> retry = new LinkedHashMap<>();
-      retry.put("attempts", STEP_ATTEMPTS);
-      retry.put("within_ms", STEP_WITHIN_MS);
-      retry.putAll((Map<?, ?>) fields.getOrDefault("retry", Map.of()));
-      fields.put("retry", retry);
+      retry.put(Wire.Retry.ATTEMPTS, STEP_ATTEMPTS);
+      retry.put(Wire.Retry.WITHIN_MS, STEP_WITHIN_MS);
+      retry.putAll((Map<?, ?>) fields.getOrDefault(Wire.Branch.RETRY, Map.of()));
+      fields.put(Wire.Branch.RETRY, retry);
     }
   }
 
@@ -205,12 +223,12 @@ final class Definition {
     if (function.undoTimeout != null && !function.hasUndo()) {
       throw mistake("`" + function.name + "` has an undoTimeout, but no undo");
     }
-    if (!addTimeout(fields, "retry", function.timeout)
-        || !addTimeout(fields, "undo_retry", function.undoTimeout)) {
+    if (!addTimeout(fields, Wire.Branch.RETRY, function.timeout)
+        || !addTimeout(fields, Wire.Branch.UNDO_RETRY, function.undoTimeout)) {
       throw mistake("`" + function.name + "` has a timeout, and `call` in its retry: remove that");
     }
     if (function.hasUndo()) {
-      addTimeout(fields, "undo_retry", function.timeout);
+      addTimeout(fields, Wire.Branch.UNDO_RETRY, function.timeout);
     }
   }
 
@@ -222,7 +240,7 @@ final class Definition {
     var retry =
         new LinkedHashMap<Object, Object>((Map<?, ?>) fields.getOrDefault(schedule, Map.of()));
     fields.put(schedule, retry);
-    return retry.putIfAbsent("call_ms", timeout.toMillis()) == null;
+    return retry.putIfAbsent(Wire.Retry.CALL_MS, timeout.toMillis()) == null;
   }
 
   /** In a worker, an external step has no barrier that would keep its output. */
@@ -245,17 +263,18 @@ final class Definition {
   }
 
   private Map<String, Object> bodyOf(SagaFunction<?, ?> function, Map<String, Object> fields) {
-    boolean isAfterAbort = "aborted".equals(fields.get("when"));
+    boolean isAfterAbort = "aborted".equals(fields.get(Wire.Branch.WHEN));
     Map<String, Object> body = new LinkedHashMap<>(Map.of("input", "{{input}}"));
     Map<String, Object> outputs = new LinkedHashMap<>();
     for (Output<?> need : function.needs) {
-      if (!branches.containsKey(need) || "deliver".equals(branches.get(need).get("kind"))) {
+      if (!branches.containsKey(need)
+          || "deliver".equals(branches.get(need).get(Wire.Branch.KIND))) {
         throw mistake("`" + function.name + "` needs an output that no earlier branch has");
       }
       outputs.put(nameOf(need), templateOf(nameOf(need), isAfterAbort));
       body.put("outputs", outputs);
     }
-    if (fields.containsKey("for_each")) {
+    if (fields.containsKey(Wire.Branch.FOR_EACH)) {
       body.put("item", "{{item}}");
       body.put("index", "{{index}}");
     }
@@ -294,30 +313,30 @@ final class Definition {
   }
 
   String nameOf(Output<?> branch) {
-    return (String) branches.get(branch).get("name");
+    return (String) branches.get(branch).get(Wire.Branch.NAME);
   }
 
   /** Returns the branch's {@code for_each}, or null. */
   String listExpressionOf(Output<?> branch) {
-    return (String) branches.get(branch).get("for_each");
+    return (String) branches.get(branch).get(Wire.Branch.FOR_EACH);
   }
 
   Map<String, Object> toTree() {
     Map<String, Object> tree = new LinkedHashMap<>();
-    tree.put("name", saga.name());
-    tree.put("version", (long) saga.version());
+    tree.put(Wire.SagaDefinition.NAME, saga.name());
+    tree.put(Wire.SagaDefinition.VERSION, (long) saga.version());
     tree.putAll(saga.settings);
     if (!saga.labels.isEmpty()) {
-      tree.put("labels", saga.labels);
+      tree.put(Wire.SagaDefinition.LABELS, saga.labels);
     }
     Map<String, Object> defaults = new LinkedHashMap<>(saga.defaults);
     if (!stepOptions.isEmpty()) {
-      defaults.put("steps", stepOptions);
+      defaults.put(Wire.Defaults.STEPS, stepOptions);
     }
     if (!defaults.isEmpty()) {
-      tree.put("defaults", defaults);
+      tree.put(Wire.SagaDefinition.DEFAULTS, defaults);
     }
-    tree.put("branches", new ArrayList<>(branches.values()));
+    tree.put(Wire.SagaDefinition.BRANCHES, new ArrayList<>(branches.values()));
     return tree;
   }
 }

@@ -2,6 +2,7 @@ package dev.handfast.saga;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import dev.handfast.internal.Wire;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Deque;
@@ -31,7 +32,13 @@ final class ExceptionReport {
     String type = cut(thrown.getClass().getName(), TYPE_BYTES_MAX);
     message = cut(message, MESSAGE_BYTES_MAX);
     String stack = stackOf(thrown, BYTES_MAX - bytesOf(type) - bytesOf(message));
-    return Map.of("type", type, "message", message, "stack", stack);
+    return Map.of(
+        Wire.WorkerException.TYPE,
+        type,
+        Wire.WorkerException.MESSAGE,
+        message,
+        Wire.WorkerException.STACK,
+        stack);
   }
 
   private static String messageOf(Throwable thrown) {

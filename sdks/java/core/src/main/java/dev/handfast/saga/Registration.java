@@ -8,6 +8,7 @@ import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.List;
@@ -26,8 +27,8 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
     List<UnservedRuns> newer = new ArrayList<>();
     List<UnservedRuns> missing = new ArrayList<>();
     for (JsonObject line : list("/v1/sagas")) {
-      String name = line.text("name");
-      for (Object number : line.list("versions")) {
+      String name = line.text(Wire.SagaLine.NAME);
+      for (Object number : line.list(Wire.SagaLine.VERSIONS)) {
         int version = ((Number) number).intValue();
         Definition own = definitions.get(name + "@" + version);
         if (own != null) {
@@ -69,7 +70,7 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
 
   private boolean isNodeForDevelopment() {
     try {
-      return get("/v1/login").flag("dev");
+      return get("/v1/login").flag(Wire.Identity.DEV);
     } catch (HandfastException e) {
       // The refusal of the definition says more.
       return false;
@@ -86,7 +87,8 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
     if (sagas.isEmpty()) {
       return;
     }
-    List<String> known = list("/v1/resources").stream().map(it -> it.text("name")).toList();
+    List<String> known =
+        list("/v1/resources").stream().map(it -> it.text(Wire.Resource.NAME)).toList();
     for (Saga<?> saga : sagas) {
       if (!known.contains(saga.resource)) {
         throw new IllegalStateException(
@@ -127,11 +129,15 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
     for (String after = ""; ; ) {
       JsonObject page = get(path + after);
       List<String> gids =
-          page.objects("transactions").stream().map(run -> run.text("gid")).toList();
-      if (gids.isEmpty() && page.get("unchecked") instanceof List<?> away && !away.isEmpty()) {
+          page.objects(Wire.TransactionPage.TRANSACTIONS).stream()
+              .map(run -> run.text(Wire.TransactionLine.GID))
+              .toList();
+      if (gids.isEmpty()
+          && page.get(Wire.TransactionPage.UNCHECKED) instanceof List<?> away
+          && !away.isEmpty()) {
         LOG.log(Level.WARNING, "saga " + label + " may have open runs that were not seen: " + away);
       }
-      if (!gids.isEmpty() || !(page.get("next") instanceof String next)) {
+      if (!gids.isEmpty() || !(page.get(Wire.TransactionPage.NEXT) instanceof String next)) {
         return gids;
       }
       after = "&after=" + Transport.escape(next);
@@ -142,14 +148,18 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
   private List<String> functionsHere(String name, int version) {
     JsonObject stored = get("/v1/sagas/" + Transport.escape(name) + "?version=" + version);
     List<String> steps = new ArrayList<>();
-    for (JsonObject branch : stored.object("definition").objects("branches")) {
-      String step = branch.text("name");
-      Object route = branch.get("do") instanceof Map<?, ?> call ? call.get("call") : null;
+    for (JsonObject branch :
+        stored.object(Wire.Saga.DEFINITION).objects(Wire.SagaDefinition.BRANCHES)) {
+      String step = branch.text(Wire.Branch.NAME);
+      Object route =
+          branch.get(Wire.Branch.DO) instanceof Map<?, ?> call
+              ? call.get(Wire.CallObject.CALL)
+              : null;
       if (definitions.values().stream()
           .map(Definition::saga)
           // Applications that have nothing in common share a resource of workers.
           .filter(saga -> !saga.runsInWorkers() || saga.name().equals(name))
-          .filter(saga -> saga.resource.equals(branch.get("resource")))
+          .filter(saga -> saga.resource.equals(branch.get(Wire.Branch.RESOURCE)))
           .anyMatch(saga -> saga.callOf(name, version, step).equals(route))) {
         steps.add(step);
       }
@@ -170,16 +180,17 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
         NodeRequest.of("PUT", pathOf(definition), definition.toTree())
             .headers(definition.saga().markedRoute());
     Response response = Internals.get().transport(client).send(request);
-    for (JsonObject finding : Internals.get().decode(response, "PUT").objects("findings")) {
+    for (JsonObject finding : Internals.get().decode(response, "PUT").objects(Wire.Saga.FINDINGS)) {
       definition.warn(describe(finding));
     }
   }
 
   private static String describe(JsonObject finding) {
-    String branch = finding.text("branch");
-    String cure = finding.text("better");
+    String branch = finding.text(Wire.SagaFinding.BRANCH);
+    String cure = finding.text(Wire.SagaFinding.BETTER);
     return (branch.isEmpty() ? "" : "branch `" + branch + "`: ")
-        + "%s (%s)".formatted(finding.text("message"), finding.text("code"))
+        + "%s (%s)"
+            .formatted(finding.text(Wire.SagaFinding.MESSAGE), finding.text(Wire.SagaFinding.CODE))
         + (cure.isEmpty() ? "" : "; " + cure);
   }
 }

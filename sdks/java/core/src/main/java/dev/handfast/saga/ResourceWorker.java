@@ -1,6 +1,7 @@
 package dev.handfast.saga;
 
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -91,8 +92,13 @@ final class ResourceWorker {
       try {
         JsonObject news = requests.poll(leases, take, takeByStep, lease -> stopCall(lease, "lost"));
         if (news != null) {
-          news.objects("calls").forEach(call -> begin(new WorkerCall(call, definitions)));
-          news.objects("stop").forEach(stop -> stopCall(stop.text("lease"), stop.text("reason")));
+          news.objects(Wire.WorkerOrders.CALLS)
+              .forEach(call -> begin(new WorkerCall(call, definitions)));
+          news.objects(Wire.WorkerOrders.STOP)
+              .forEach(
+                  stop ->
+                      stopCall(
+                          stop.text(Wire.WorkerStop.LEASE), stop.text(Wire.WorkerStop.REASON)));
         }
       } finally {
         endPoll();

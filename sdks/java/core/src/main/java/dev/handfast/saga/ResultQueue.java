@@ -2,6 +2,7 @@ package dev.handfast.saga;
 
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
+import dev.handfast.internal.Wire;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -84,7 +85,7 @@ final class ResultQueue {
         }
         JsonObject body = requests.read(response);
         if (body != null) {
-          settle(batch, Set.copyOf(body.texts("send_again")));
+          settle(batch, Set.copyOf(body.texts(Wire.WorkerOrders.SEND_AGAIN)));
         }
       }
     } finally {

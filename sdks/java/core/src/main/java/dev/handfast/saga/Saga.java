@@ -16,6 +16,7 @@ import dev.handfast.internal.Internals;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import dev.handfast.internal.frozen.DroppedResult;
 import dev.handfast.service.Database;
 import java.time.Duration;
@@ -96,7 +97,7 @@ public final class Saga<I> {
       throw new IllegalArgumentException("the input of a saga is a record or a Map");
     }
     Saga<I> saga = new Saga<>(name, version, resource, input);
-    return input.isRecord() ? saga.set("input", InputSchema.of(input)) : saga;
+    return input.isRecord() ? saga.set(Wire.SagaDefinition.INPUT, InputSchema.of(input)) : saga;
   }
 
   /**
@@ -110,7 +111,7 @@ public final class Saga<I> {
     if (definition == null) {
       throw new IllegalArgumentException("the definition is no JSON object");
     }
-    String path = "/v1/sagas/" + checkName(definition.text("name"));
+    String path = "/v1/sagas/" + checkName(definition.text(Wire.SagaDefinition.NAME));
     Internals.get().send(client, "PUT", path, definition.map());
   }
 
@@ -165,27 +166,27 @@ public final class Saga<I> {
   }
 
   public Saga<I> description(String text) {
-    return set("description", text);
+    return set(Wire.SagaDefinition.DESCRIPTION, text);
   }
 
   /** Replaces the JSON Schema that is derived from the input's type. */
   public Saga<I> inputSchema(String json) {
-    return set("input", Json.parse(json));
+    return set(Wire.SagaDefinition.INPUT, Json.parse(json));
   }
 
   /** The time in which a run must be decided; otherwise it aborts. */
   public Saga<I> deadline(Duration time) {
-    return set("deadline_ms", time.toMillis());
+    return set(Wire.SagaDefinition.DEADLINE_MS, time.toMillis());
   }
 
   /** The time for the votes of branches that prepare. */
   public Saga<I> timeout(Duration time) {
-    return set("timeout_ms", time.toMillis());
+    return set(Wire.SagaDefinition.TIMEOUT_MS, time.toMillis());
   }
 
   /** The locks that a run holds, such as {@code Template.of("trip/{{input.trip}}")}. */
   public Saga<I> locks(CharSequence... names) {
-    return set("locks", Stream.of(names).map(Saga::sourceOf).toList());
+    return set(Wire.SagaDefinition.LOCKS, Stream.of(names).map(Saga::sourceOf).toList());
   }
 
   private static String sourceOf(CharSequence lock) {
@@ -206,22 +207,22 @@ public final class Saga<I> {
   }
 
   public Saga<I> lockWait(Duration time) {
-    return set("lock_wait_ms", time.toMillis());
+    return set(Wire.SagaDefinition.LOCK_WAIT_MS, time.toMillis());
   }
 
   /** {@code serializable} isolates the branches that prepare, but no function. */
   public Saga<I> isolation(String level) {
-    return set("isolation", level);
+    return set(Wire.SagaDefinition.ISOLATION, level);
   }
 
   /** What follows when a step has used up its retries, unless the step says otherwise. */
   public Saga<I> onExhausted(OnExhausted choice) {
-    return setDefault("on_exhausted", choice);
+    return setDefault(Wire.Defaults.ON_EXHAUSTED, choice);
   }
 
   /** Whether a committed run keeps its {@link #locks} while its deliveries are retried. */
   public Saga<I> releaseLocks(ReleaseLocks choice) {
-    return setDefault("release_locks", choice);
+    return setDefault(Wire.Defaults.RELEASE_LOCKS, choice);
   }
 
   private Saga<I> setDefault(String field, Enum<?> choice) {
@@ -466,7 +467,7 @@ public final class Saga<I> {
     Object label;
     try {
       String path = "/v1/transactions/" + Transport.escape(gid);
-      label = Internals.get().send(client, "GET", path, null).get("saga");
+      label = Internals.get().send(client, "GET", path, null).get(Wire.Transaction.SAGA);
     } catch (ProblemException | UnreachableException e) {
       if (e instanceof ProblemException problem && problem.status() < 500) {
         return version;

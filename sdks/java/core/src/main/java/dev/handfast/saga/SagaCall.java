@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.HookedCall;
 import dev.handfast.internal.barrier.Outputs;
 import dev.handfast.service.CallInfo;
@@ -180,11 +181,11 @@ public final class SagaCall<I> {
     if (!(body.get("reason") instanceof Map<?, ?> reason)) {
       throw new IllegalStateException("only a function after an abort has a reason");
     }
-    Object refusal = reason.get("body");
+    Object refusal = reason.get(Wire.AbortReason.BODY);
     return new Reason(
-        (String) reason.get("code"),
-        (String) reason.get("message"),
-        (String) reason.get("branch"),
+        (String) reason.get(Wire.AbortReason.CODE),
+        (String) reason.get(Wire.AbortReason.MESSAGE),
+        (String) reason.get(Wire.AbortReason.BRANCH),
         refusal == null ? null : Json.write(refusal));
   }
 

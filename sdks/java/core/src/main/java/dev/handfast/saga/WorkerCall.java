@@ -3,6 +3,7 @@ package dev.handfast.saga;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.Responses;
 import dev.handfast.service.Handler;
 import dev.handfast.service.Service;
@@ -32,15 +33,16 @@ final class WorkerCall {
   WorkerCall(JsonObject fields, Map<String, Definition> definitions) {
     this.fields = fields;
     this.definition = definitions.get(label());
-    this.function = definition == null ? null : definition.function(fields.text("step"));
+    this.function =
+        definition == null ? null : definition.function(fields.text(Wire.WorkerCall.STEP));
   }
 
   String lease() {
-    return fields.text("lease");
+    return fields.text(Wire.WorkerCall.LEASE);
   }
 
   long timeoutMs() {
-    return fields.number("timeout_ms");
+    return fields.number(Wire.WorkerCall.TIMEOUT_MS);
   }
 
   boolean isLost() {
@@ -85,7 +87,7 @@ final class WorkerCall {
       return done;
     } else if (response.status() == 409) {
       // An earlier attempt may have had other types, and so its effect.
-      boolean mayHaveRun = cancellation.hasBegun() || fields.number("attempt") > 1;
+      boolean mayHaveRun = cancellation.hasBegun() || fields.number(Wire.WorkerCall.ATTEMPT) > 1;
       boolean needsUndo = function instanceof ExternalStep && !isUndo() && mayHaveRun;
       return WorkerResult.refused(lease(), response.body(), needsUndo);
     }
@@ -103,15 +105,15 @@ final class WorkerCall {
 
   private Handler.Request toRequest() {
     Map<String, String> headers = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
-    if (fields.get("headers") instanceof Map<?, ?> given) {
+    if (fields.get(Wire.WorkerCall.HEADERS) instanceof Map<?, ?> given) {
       given.forEach((name, value) -> headers.put((String) name, String.valueOf(value)));
     }
-    headers.put("Handfast-Transaction", fields.text("gid"));
-    headers.put("Handfast-Branch", fields.text("branch"));
-    headers.put("Handfast-Call", fields.text("verb"));
-    headers.put("Handfast-Attempt", Long.toString(fields.number("attempt")));
-    var body = new ByteArrayInputStream(fields.text("body").getBytes(UTF_8));
-    return new Handler.Request("RUN", "/" + fields.text("step"), headers::get, body);
+    headers.put("Handfast-Transaction", fields.text(Wire.WorkerCall.GID));
+    headers.put("Handfast-Branch", fields.text(Wire.WorkerCall.BRANCH));
+    headers.put("Handfast-Call", fields.text(Wire.WorkerCall.VERB));
+    headers.put("Handfast-Attempt", Long.toString(fields.number(Wire.WorkerCall.ATTEMPT)));
+    var body = new ByteArrayInputStream(fields.text(Wire.WorkerCall.BODY).getBytes(UTF_8));
+    return new Handler.Request("RUN", "/" + fields.text(Wire.WorkerCall.STEP), headers::get, body);
   }
 
   private Handler.Response respond(ServiceCall call) {
@@ -127,21 +129,21 @@ final class WorkerCall {
   }
 
   private boolean isUndo() {
-    return fields.text("verb").equals("undo");
+    return fields.text(Wire.WorkerCall.VERB).equals("undo");
   }
 
   private String label() {
-    return fields.text("saga") + "@" + fields.number("version");
+    return fields.text(Wire.WorkerCall.SAGA) + "@" + fields.number(Wire.WorkerCall.VERSION);
   }
 
   @Override
   public String toString() {
     return "attempt %d at the %s of `%s` in %s for %s"
         .formatted(
-            fields.number("attempt"),
-            fields.text("verb"),
-            fields.text("step"),
+            fields.number(Wire.WorkerCall.ATTEMPT),
+            fields.text(Wire.WorkerCall.VERB),
+            fields.text(Wire.WorkerCall.STEP),
             label(),
-            fields.text("gid"));
+            fields.text(Wire.WorkerCall.GID));
   }
 }

@@ -7,6 +7,7 @@ import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Collection;
@@ -62,12 +63,12 @@ final class WorkerRequests {
       throw new IllegalStateException(
           "the node refuses the limits of steps: upgrade the node, or remove `concurrency`");
     }
-    leaseMs = bodyOf(response).number("lease_ms");
+    leaseMs = bodyOf(response).number(Wire.WorkerOrders.LEASE_MS);
   }
 
   /** A node of an earlier release refuses the field, even if it is empty. */
   private static Map<String, Object> limitFields(Map<String, Integer> takeByStep) {
-    return takeByStep.isEmpty() ? Map.of() : Map.of("take_by_step", takeByStep);
+    return takeByStep.isEmpty() ? Map.of() : Map.of(Wire.WorkerPoll.TAKE_BY_STEP, takeByStep);
   }
 
   private static String newName() {
@@ -95,15 +96,22 @@ final class WorkerRequests {
       List<String> running, int take, Map<String, Integer> takeByStep, Consumer<String> onLost)
       throws InterruptedException {
     Map<String, Object> fields = new HashMap<>(limitFields(takeByStep));
-    fields.putAll(Map.of("running", running, "take", take, "wait_ms", leaseMs / 4));
+    fields.putAll(
+        Map.of(
+            Wire.WorkerPoll.RUNNING,
+            running,
+            Wire.WorkerPoll.TAKE,
+            take,
+            Wire.WorkerPoll.WAIT_MS,
+            leaseMs / 4));
     long sentAtNanos = System.nanoTime();
     JsonObject news = read(send(fields));
     if (news != null) {
-      news.objects("stop").stream()
-          .filter(stop -> stop.text("reason").equals("lost"))
-          .forEach(stop -> onLost.accept(stop.text("lease")));
+      news.objects(Wire.WorkerOrders.STOP).stream()
+          .filter(stop -> stop.text(Wire.WorkerStop.REASON).equals("lost"))
+          .forEach(stop -> onLost.accept(stop.text(Wire.WorkerStop.LEASE)));
       renewedAtNanos = sentAtNanos;
-      leaseMs = news.number("lease_ms");
+      leaseMs = news.number(Wire.WorkerOrders.LEASE_MS);
     }
     return news;
   }
@@ -128,7 +136,8 @@ final class WorkerRequests {
   }
 
   private Response sendResults(List<WorkerResult> results) {
-    return send(Map.of("results", results.stream().map(WorkerResult::fields).toList()));
+    return send(
+        Map.of(Wire.WorkerPoll.RESULTS, results.stream().map(WorkerResult::fields).toList()));
   }
 
   /**
@@ -138,8 +147,8 @@ final class WorkerRequests {
    */
   JsonObject read(Response response) throws InterruptedException {
     JsonObject body = response.isSuccess() ? JsonObject.parse(response.body()) : null;
-    if (body != null && body.number("lease_ms") > 0) {
-      takesFunctionNames = body.flag("takes_function_names");
+    if (body != null && body.number(Wire.WorkerOrders.LEASE_MS) > 0) {
+      takesFunctionNames = body.flag(Wire.WorkerOrders.TAKES_FUNCTION_NAMES);
       if (isNodeAway.compareAndSet(true, false)) {
         LOG.log(Level.INFO, "worker " + name + " works with the node again");
       }
@@ -169,12 +178,15 @@ final class WorkerRequests {
   }
 
   private NodeRequest request(Map<String, Object> fields) {
-    Map<String, Object> body = new HashMap<>(Map.of("take", 0, "wait_ms", 0));
-    body.put("worker", name);
-    body.put("sagas", sagas);
-    body.put("capacity", capacity);
-    body.put("silent_ms", TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - renewedAtNanos));
-    body.put("stopping", isStopping);
+    Map<String, Object> body =
+        new HashMap<>(Map.of(Wire.WorkerPoll.TAKE, 0, Wire.WorkerPoll.WAIT_MS, 0));
+    body.put(Wire.WorkerPoll.WORKER, name);
+    body.put(Wire.WorkerPoll.SAGAS, sagas);
+    body.put(Wire.WorkerPoll.CAPACITY, capacity);
+    body.put(
+        Wire.WorkerPoll.SILENT_MS,
+        TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - renewedAtNanos));
+    body.put(Wire.WorkerPoll.STOPPING, isStopping);
     body.putAll(fields);
     return NodeRequest.of("POST", path, body);
   }

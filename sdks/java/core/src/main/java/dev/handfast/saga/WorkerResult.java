@@ -3,6 +3,7 @@ package dev.handfast.saga;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.handfast.internal.Json;
+import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.Outputs;
 import java.lang.System.Logger.Level;
 import java.util.HashMap;
@@ -18,23 +19,45 @@ record WorkerResult(Map<String, Object> fields) {
   private static final int BODY_BYTES_MAX = 256 << 10;
 
   static WorkerResult done(String lease, byte[] output) {
-    return new WorkerResult(Map.of("lease", lease, "outcome", "done", "body", textOf(output)));
+    return new WorkerResult(
+        Map.of(
+            Wire.WorkerResult.LEASE,
+            lease,
+            Wire.WorkerResult.OUTCOME,
+            "done",
+            Wire.WorkerResult.BODY,
+            textOf(output)));
   }
 
   static WorkerResult refused(String lease, byte[] body, boolean needsUndo) {
     return new WorkerResult(
         Map.of(
-            "lease", lease, "outcome", "refused", "body", textOf(body), "needs_undo", needsUndo));
+            Wire.WorkerResult.LEASE,
+            lease,
+            Wire.WorkerResult.OUTCOME,
+            "refused",
+            Wire.WorkerResult.BODY,
+            textOf(body),
+            Wire.WorkerResult.NEEDS_UNDO,
+            needsUndo));
   }
 
   /** The reason is null unless the function was stopped. */
   static WorkerResult failed(String lease, Throwable thrown, StopReason reason) {
     Object exception = ExceptionReport.of(thrown, reason);
-    return new WorkerResult(Map.of("lease", lease, "outcome", "failed", "exception", exception));
+    return new WorkerResult(
+        Map.of(
+            Wire.WorkerResult.LEASE,
+            lease,
+            Wire.WorkerResult.OUTCOME,
+            "failed",
+            Wire.WorkerResult.EXCEPTION,
+            exception));
   }
 
   static WorkerResult notStarted(String lease) {
-    return new WorkerResult(Map.of("lease", lease, "outcome", "not_started"));
+    return new WorkerResult(
+        Map.of(Wire.WorkerResult.LEASE, lease, Wire.WorkerResult.OUTCOME, "not_started"));
   }
 
   private static String textOf(byte[] body) {
@@ -45,35 +68,37 @@ record WorkerResult(Map<String, Object> fields) {
   }
 
   String lease() {
-    return (String) fields.get("lease");
+    return (String) fields.get(Wire.WorkerResult.LEASE);
   }
 
   boolean isOmitted() {
-    return Outputs.OMITTED.equals(fields.get("body"));
+    return Outputs.OMITTED.equals(fields.get(Wire.WorkerResult.BODY));
   }
 
   private boolean isRefusal() {
-    return fields.get("outcome").equals("refused");
+    return fields.get(Wire.WorkerResult.OUTCOME).equals("refused");
   }
 
   /** Tells the node that the step may have had its effect after its undo. */
   WorkerResult asLate(boolean isKnownLost) {
     if (isKnownLost && isRefusal()) {
       // In a refusal, `needs_undo` would not tell the node that the result is late.
-      var refusal = new IllegalStateException("it has refused too late: " + fields.get("body"));
-      return failed(lease(), refusal, StopReason.LOST).with("needs_undo", true);
+      var refusal =
+          new IllegalStateException(
+              "it has refused too late: " + fields.get(Wire.WorkerResult.BODY));
+      return failed(lease(), refusal, StopReason.LOST).with(Wire.WorkerResult.NEEDS_UNDO, true);
     }
-    return with("needs_undo", true);
+    return with(Wire.WorkerResult.NEEDS_UNDO, true);
   }
 
   boolean hasFunction() {
-    return fields.containsKey("function");
+    return fields.containsKey(Wire.WorkerResult.FUNCTION);
   }
 
   /** Null removes the name of the function. */
   WorkerResult withFunction(String name) {
     Map<String, Object> changed = new HashMap<>(fields);
-    changed.compute("function", (field, earlier) -> name);
+    changed.compute(Wire.WorkerResult.FUNCTION, (field, earlier) -> name);
     return new WorkerResult(changed);
   }
 
@@ -90,13 +115,15 @@ record WorkerResult(Map<String, Object> fields) {
   /** Returns what to report after the node has rejected this result, or null to give up. */
   WorkerResult afterRejection(int status, String why) {
     LOG.log(Level.ERROR, "the node has rejected the result of the lease " + lease() + ": " + why);
-    if (!fields.containsKey("body")) {
+    if (!fields.containsKey(Wire.WorkerResult.BODY)) {
       return null;
     } else if (status == 413 && !isOmitted()) {
-      return with("body", Outputs.OMITTED);
+      return with(Wire.WorkerResult.BODY, Outputs.OMITTED);
     }
     var rejection = new IllegalStateException("the node has rejected the result: " + why);
     WorkerResult failure = failed(lease(), rejection, null);
-    return !isRefusal() && fields.containsKey("needs_undo") ? failure.asLate(false) : failure;
+    return !isRefusal() && fields.containsKey(Wire.WorkerResult.NEEDS_UNDO)
+        ? failure.asLate(false)
+        : failure;
   }
 }

@@ -10,6 +10,7 @@ import dev.handfast.internal.Internals;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.Trace;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.FenceGuard;
 import dev.handfast.internal.barrier.HookedCall;
@@ -319,14 +320,15 @@ public final class Service {
   }
 
   private static Map<String, Object> replyTo(ServiceCall call, Settled result) {
-    Map<String, Object> reply = new HashMap<>(Map.of("branch", call.branch(), "op", call.kind()));
+    Map<String, Object> reply =
+        new HashMap<>(Map.of(Wire.SendReply.BRANCH, call.branch(), Wire.SendReply.OP, call.kind()));
     String answer = result.answer() == null ? "" : new String(result.answer(), UTF_8);
     if (result.verdict() != Verdict.DONE && result.verdict() != Verdict.EMPTY) {
       int length = Math.min(answer.codePointCount(0, answer.length()), REASON_CHARACTERS_MAX);
-      reply.put("result", "refused");
-      reply.put("reason", answer.substring(0, answer.offsetByCodePoints(0, length)));
+      reply.put(Wire.SendReply.RESULT, "refused");
+      reply.put(Wire.SendReply.REASON, answer.substring(0, answer.offsetByCodePoints(0, length)));
     } else if (call.kind().equals("do") && !answer.isEmpty()) {
-      reply.put("output", Json.parse(answer));
+      reply.put(Wire.SendReply.OUTPUT, Json.parse(answer));
     }
     return reply;
   }

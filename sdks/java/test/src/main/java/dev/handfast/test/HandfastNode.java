@@ -7,6 +7,7 @@ import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.Wire;
 import dev.handfast.saga.Saga;
 import dev.handfast.saga.Worker;
 import java.io.File;
@@ -155,10 +156,10 @@ public final class HandfastNode
   /** Returns the node's time. */
   private long advanceBy(long milliseconds) {
     NodeRequest request =
-        NodeRequest.of("POST", "/v1/clock:advance", Map.of("by_ms", milliseconds));
+        NodeRequest.of("POST", "/v1/clock:advance", Map.of(Wire.AdvanceClock.BY_MS, milliseconds));
     // One attempt, because a second would skip twice.
     Response response = send(request.nodeTime(WITHIN).timeout(Transport.ONE_ROUND));
-    return Internals.get().decode(response, "POST").number("now_ms");
+    return Internals.get().decode(response, "POST").number(Wire.ClockTime.NOW_MS);
   }
 
   /**
@@ -189,9 +190,10 @@ public final class HandfastNode
         advanceBy(Math.max(1, due.getAsLong() - advanceBy(0)));
         backoff = new Backoff(Duration.ofMillis(2), backoff.left());
       } else if (hasSettled(view)) {
-        return view.text("state");
+        return view.text(Wire.Transaction.STATE);
       } else if (!backoff.pause()) {
-        throw new IllegalStateException(gid + " has not settled, but is " + view.text("state"));
+        throw new IllegalStateException(
+            gid + " has not settled, but is " + view.text(Wire.Transaction.STATE));
       }
     }
   }
@@ -199,27 +201,35 @@ public final class HandfastNode
   /** When the transaction goes on by itself. It is empty while a call runs. */
   private static OptionalLong nextTimer(JsonObject view) {
     List<Long> times = new ArrayList<>();
-    for (JsonObject branch : view.objects("branches")) {
-      if (branch.object("waiting") != null) {
-        times.add(branch.object("waiting").number("until_ms"));
-      } else if (branch.get("next_attempt_at_ms") != null) {
-        times.add(branch.number("next_attempt_at_ms"));
-      } else if (branch.text("state").equals("working")) {
+    for (JsonObject branch : view.objects(Wire.Transaction.BRANCHES)) {
+      if (branch.object(Wire.BranchView.WAITING) != null) {
+        times.add(branch.object(Wire.BranchView.WAITING).number(Wire.Waiting.UNTIL_MS));
+      } else if (branch.get(Wire.BranchView.NEXT_ATTEMPT_AT_MS) != null) {
+        times.add(branch.number(Wire.BranchView.NEXT_ATTEMPT_AT_MS));
+      } else if (branch.text(Wire.BranchView.STATE).equals("working")) {
         return OptionalLong.empty();
       }
     }
     // A stuck call is retried for ever.
-    return times.stream().filter(time -> time > 0 && !view.flag("stuck")).mapToLong(t -> t).min();
+    return times.stream()
+        .filter(time -> time > 0 && !view.flag(Wire.Transaction.STUCK))
+        .mapToLong(t -> t)
+        .min();
   }
 
   private static boolean hasSettled(JsonObject view) {
-    List<String> waiting = view.objects("waiting").stream().map(it -> it.text("branch")).toList();
+    List<String> waiting =
+        view.objects(Wire.Transaction.WAITING).stream()
+            .map(it -> it.text(Wire.Waiting.BRANCH))
+            .toList();
     boolean isBusy =
-        view.objects("branches").stream()
+        view.objects(Wire.Transaction.BRANCHES).stream()
             .anyMatch(
-                it -> it.text("state").equals("working") && !waiting.contains(it.text("name")));
-    return Set.of("committed", "aborted", "mixed").contains(view.text("state"))
-        || view.flag("stuck")
+                it ->
+                    it.text(Wire.BranchView.STATE).equals("working")
+                        && !waiting.contains(it.text(Wire.BranchView.NAME)));
+    return Set.of("committed", "aborted", "mixed").contains(view.text(Wire.Transaction.STATE))
+        || view.flag(Wire.Transaction.STUCK)
         || (!waiting.isEmpty() && !isBusy);
   }
 

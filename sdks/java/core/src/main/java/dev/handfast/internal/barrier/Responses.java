@@ -3,6 +3,7 @@ package dev.handfast.internal.barrier;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.handfast.internal.Json;
+import dev.handfast.internal.Wire;
 import dev.handfast.service.Handler.Response;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
@@ -34,10 +35,10 @@ public final class Responses {
   public static Response problem(
       int status, Map<String, String> headers, String code, String title) {
     Map<String, Object> problem = new LinkedHashMap<>();
-    problem.put("type", "about:blank");
-    problem.put("status", (long) status);
-    problem.put("code", code);
-    problem.put("title", title);
+    problem.put(Wire.Problem.TYPE, "about:blank");
+    problem.put(Wire.Problem.STATUS, (long) status);
+    problem.put(Wire.Problem.CODE, code);
+    problem.put(Wire.Problem.TITLE, title);
     return typed(status, headers, "application/problem+json", Json.write(problem).getBytes(UTF_8));
   }
 
