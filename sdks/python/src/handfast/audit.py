@@ -3,38 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
-from typing import Any, Literal, TypedDict, cast
+from typing import Any, cast
 from urllib.parse import quote
 
 from ._io import block
 from ._link.node_calls import Link
-
-AuditResult = Literal["done", "accepted", "refused", "unknown"]
-
-
-class _AuditEntry(TypedDict):
-    at_ms: int
-    by: str
-    command: str
-    id: int
-    result: AuditResult
-
-
-class AuditEntry(_AuditEntry, total=False):
-    arguments: dict[str, str]
-    code: str
-    reason: str
-    request_id: str
-    taken: list[str]
-    target: str
-
-
-class _AuditPage(TypedDict):
-    entries: list[AuditEntry]
-
-
-class AuditPage(_AuditPage, total=False):
-    next: str
+from .wire import AuditEntry as AuditEntry
+from .wire import AuditPage as AuditPage
+from .wire import AuditResult as AuditResult
 
 
 def because(reason: str | None) -> dict[str, str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Coroutine, Sequence
-from typing import Any, TypedDict, TypeVar
+from typing import Any, TypeVar
 
 from ._io import block
 from ._link.node_calls import Link, escape, millis
@@ -13,26 +13,12 @@ from ._local.interface import Local, roll_back
 from ._local.libraries import local_of
 from .errors import HandfastError, Unknown
 from .outcome import VOTES_MS
+from .wire import Cut as Cut
+from .wire import CutResource as CutResource
 
 D = TypeVar("D")
 
 log = logging.getLogger("handfast")
-
-
-class CutResource(TypedDict, total=False):
-    """How to read a cut at one resource."""
-
-    begin: list[str]
-    position: int
-    snapshot: str
-
-
-class Cut(TypedDict):
-    """A cut, as the node describes it."""
-
-    expires_at_ms: int
-    id: str
-    resources: dict[str, CutResource]
 
 
 class _Snapshot:

@@ -16,6 +16,7 @@ from ._link.client_bases import AsyncClient, BlockingClient
 from ._link.lease_renewal import may_pass
 from ._link.node_calls import Call, Link, escape, millis, present
 from .errors import BadRequest, HandfastError, NotFound, Unknown
+from .wire import AppendedEvents, EventPage, StreamPage
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -213,7 +214,7 @@ async def _append(
         call = await link.call("POST", "/v1/events:append", body, patience=backoff.left())
         may_have_acted |= call.may_have_acted
         try:
-            done = link.parsed(Call(call.last, may_have_acted))
+            done: AppendedEvents = link.parsed(Call(call.last, may_have_acted))
             return Appended(done["position"], done["versions"], done.get("repeated", False))
         except BadRequest as error:
             # The node looks for the ids before it checks anything. So a refusal proves that no
@@ -228,8 +229,10 @@ async def _append(
 
 async def last_position(link: Link) -> int:
     # No event is so late.
-    page = await link.json("GET", "/v1/events", query={"since_ms": 2**64 - 1, "limit": 1})
-    return int(page["next"])
+    page: EventPage = await link.json(
+        "GET", "/v1/events", query={"since_ms": 2**64 - 1, "limit": 1}
+    )
+    return page["next"]
 
 
 def checked(which: Filter) -> Filter:
@@ -268,7 +271,7 @@ async def read_page(
         "query": json.dumps([names]) if names else None,
         "upcast": which.get("upcast"),
     }
-    page = await link.json("GET", "/v1/events", query=query, node_wait_seconds=wait)
+    page: EventPage = await link.json("GET", "/v1/events", query=query, node_wait_seconds=wait)
     events = [Event.of(event) for event in page["events"] if stream in (None, event["stream"])]
     return [event for event in events if event.at_ms >= (since_ms or 0)], page["next"]
 
@@ -305,7 +308,7 @@ class _StreamReader:
             return None
         try:
             query = {"from": self._from, "limit": PAGE, **self._only}
-            page = await self._link.json("GET", self._path, query=query)
+            page: StreamPage = await self._link.json("GET", self._path, query=query)
         except NotFound as error:
             if error.code == "no_such_stream":
                 return None

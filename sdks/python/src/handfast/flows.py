@@ -1,130 +1,32 @@
 """Flows: the node follows the events of a choreography, and shows each run as a whole.
 
-The dictionaries are the JSON of the API, as in `wire`.
+The dictionaries are the JSON of the API, and their types are those of `wire`.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
-from typing import Literal, TypedDict, cast
+from typing import Literal, cast
 
 from ._fields.templates import DefinitionStrings
 from ._io import block
 from ._link.node_calls import Link, escape
 from .audit import because
-from .wire import Message, SagaFinding
+from .wire import Flow as Flow
+from .wire import FlowAction as FlowAction
+from .wire import FlowDefinition as FlowDefinition
+from .wire import FlowEvent as FlowEvent
+from .wire import FlowExpectation as FlowExpectation
+from .wire import FlowExpected as FlowExpected
+from .wire import FlowList
+from .wire import FlowRun as FlowRun
+from .wire import FlowRunList as FlowRunList
+from .wire import FlowRunSummary as FlowRunSummary
+from .wire import FlowState as FlowState
+from .wire import OnOverdue as OnOverdue
+from .wire import OpenRuns as OpenRuns
 
-FlowState = Literal["running", "completed", "compensated", "overdue", "looping"]
 Start = Literal["start", "end"] | int
-
-
-class FlowExpectation(TypedDict, total=False):
-    all_of: list[str]
-    one_of: list[str]
-    within_ms: int
-
-
-class OnOverdue(TypedDict, total=False):
-    message: Message
-    resource: str
-    run: str
-
-
-class _FlowDefinition(TypedDict):
-    flow: str
-    start: str
-
-
-class FlowDefinition(_FlowDefinition, total=False):
-    compensated: list[str]
-    completed: list[str]
-    description: str
-    expect: dict[str, FlowExpectation]
-    on_overdue: OnOverdue
-
-
-class OpenRuns(TypedDict):
-    looping: int
-    overdue: int
-    running: int
-
-
-class _Flow(TypedDict):
-    behind: int
-    definition: FlowDefinition
-    name: str
-    open: OpenRuns
-    updated_at_ms: int
-
-
-class Flow(_Flow, total=False):
-    trouble: str
-    warnings: list[SagaFinding]
-
-
-class _RunHead(TypedDict):
-    correlationid: str
-    flow: str
-    started_at_ms: int
-    state: FlowState
-    updated_at_ms: int
-
-
-class FlowRunSummary(_RunHead):
-    missing: list[str]
-
-
-class _FlowRunList(TypedDict):
-    runs: list[FlowRunSummary]
-
-
-class FlowRunList(_FlowRunList, total=False):
-    next: str
-
-
-class _FlowEvent(TypedDict):
-    at_ms: int
-    clock: int
-    concurrent: list[int]
-    id: str
-    position: int
-    stream: str
-    type: str
-
-
-class FlowEvent(_FlowEvent, total=False):
-    causationid: str
-    cause: int
-    source: str
-
-
-class FlowExpected(TypedDict):
-    after: int
-    due_at_ms: int
-    missing: list[str]
-    mode: Literal["one_of", "all_of"]
-    overdue: bool
-
-
-class _FlowAction(TypedDict):
-    gid: str
-    state: str
-
-
-class FlowAction(_FlowAction, total=False):
-    error: str
-
-
-class _FlowRun(_RunHead):
-    events: list[FlowEvent]
-    expected: list[FlowExpected]
-    left_out: int
-    was_overdue: bool
-
-
-class FlowRun(_FlowRun, total=False):
-    action: FlowAction
-    loop: list[str]
 
 
 class Flows:
@@ -206,7 +108,8 @@ class AsyncFlows:
 
     async def list(self) -> list[Flow]:
         """As `Flows.list`."""
-        return [*(await self._link.json("GET", "/v1/flows"))["flows"]]
+        listed: FlowList = await self._link.json("GET", "/v1/flows")
+        return listed["flows"]
 
     async def get(self, name: str) -> Flow:
         """As `Flows.get`."""

@@ -10,8 +10,9 @@ import uuid
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict
+from typing import TYPE_CHECKING, Literal, Protocol, TypedDict
 
+from . import wire
 from ._db import django_connections
 from ._db.connection import blocking, handled
 from ._io import Backoff, block
@@ -150,7 +151,7 @@ class _Worker:
         while not self._is_ending():
             sent, take = time.monotonic(), {**self._take, "request": request}
             try:
-                taken = await self._link.json(
+                taken: wire.TakenEvents = await self._link.json(
                     "POST", f"{self._path}:take", take, node_wait_seconds=self._wait
                 )
             except (HandfastError, Unknown) as error:
@@ -164,13 +165,14 @@ class _Worker:
             if taken.get("events"):
                 await self._handle(taken, sent)
 
-    async def _handle(self, taken: Mapping[str, Any], sent: float) -> None:
-        io, lease = self._link.io, {"lease": taken["lease"]}
+    async def _handle(self, taken: wire.TakenEvents, sent: float) -> None:
+        io, lease = self._link.io, taken["lease"]
         by_key: dict[str, list[Event]] = {}
         for each in taken["events"]:
             by_key.setdefault(each["key"], []).append(Event.of(each["event"]))
         keys, left = deque(by_key.values()), set(map(id, by_key.values()))
-        renewal = Renewal(self._link, f"{self._path}:renew", lease, taken["lease_ms"], sent)
+        renew: wire.RenewEvents = {"lease": lease}
+        renewal = Renewal(self._link, f"{self._path}:renew", renew, taken["lease_ms"], sent)
 
         async def lane() -> None:
             with suppress(IndexError):
@@ -191,12 +193,10 @@ class _Worker:
                 job.cancel()
         if left:
             # If this fails, others get the events when the lease is over.
-            release = {**lease, "positions": [], "release": True}
+            release: wire.EventsDone = {"lease": lease, "positions": [], "release": True}
             await self._link.call("POST", f"{self._path}:done", release, patience=0)
 
-    async def _handle_key(
-        self, events: list[Event], lease: Mapping[str, str], renewal: Renewal
-    ) -> bool:
+    async def _handle_key(self, events: list[Event], lease: str, renewal: Renewal) -> bool:
         """Returns false if it has left events because the worker or the lease ends."""
         for event in events:
             if self._is_ending() or not renewal.is_held:
@@ -207,14 +207,21 @@ class _Worker:
                 return False
             except Exception as error:
                 _log.exception("the handler of the event at position %d failed", event.position)
-                failed = {**lease, "position": event.position, "reason": repr(error)[:1000]}
+                failed: wire.EventFailed = {
+                    "lease": lease,
+                    "position": event.position,
+                    "reason": repr(error)[:1000],
+                }
                 # The node gives the key's next events to a worker after this one.
                 await self._tell("failed", failed, renewal)
                 break
-            await self._tell("done", {**lease, "positions": [event.position]}, renewal)
+            done: wire.EventsDone = {"lease": lease, "positions": [event.position]}
+            await self._tell("done", done, renewal)
         return True
 
-    async def _tell(self, verb: str, body: Mapping[str, Any], renewal: Renewal) -> None:
+    async def _tell(
+        self, verb: str, body: wire.EventsDone | wire.EventFailed, renewal: Renewal
+    ) -> None:
         backoff = Backoff(0.05, 1)
         while True:
             try:

@@ -14,12 +14,12 @@ import uuid
 from collections.abc import Callable
 from typing import Any
 
-from ._fields.locks import AcquireLock, Lease, RenewedLeases
 from ._io import Backoff, block, block_until_cancelled
 from ._link.node_calls import Link, escape, wait_millis
 from .cancellation import Cancelled
 from .errors import Busy, HandfastError, LockHeld, LockLost, ProblemError, Unknown, Unreachable
 from .fence import Fence
+from .wire import AcquireLock, Lease, RenewedLeases
 
 log = logging.getLogger("handfast")
 

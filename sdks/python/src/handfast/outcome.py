@@ -389,7 +389,7 @@ async def _run_own_version(
             raise
         # A caller's retry has new defaults, and may reach other code. It must still get its run.
         try:
-            run = await link.json("GET", path_of(fields["gid"]))
+            run: wire.Transaction = await link.json("GET", path_of(fields["gid"]))
         except NotFound:
             # Only a later try is left, and the gid is still taken.
             raise error from None

@@ -1,126 +1,38 @@
 """The JSON of the API, under the names that /openapi.json gives it and explains.
 
-A class with an underscore holds the fields that are always there.
+A class with an underscore holds the fields that are always there, or those named like a keyword.
 """
+
+# Made by sdks/generate.py from docs/openapi.json. Do not edit.
+# ruff: noqa: E501
+# fmt: off
 
 from typing import Any, Literal, TypedDict
 
-AckWhen = Literal["decided", "applied"]
-OnExhausted = Literal["abort", "pause"]
-ReleaseLocks = Literal["at_end", "before_deliveries"]
-Statement = list[Any]
+
+class _AbortReason(TypedDict):
+    code: str
+    message: str
+    retryable: bool
 
 
-class Message(TypedDict, total=False):
-    causationid: str
-    correlationid: str
-    data: Any
-    format: Literal["structured", "binary", "plain"]
-    headers: dict[str, str]
-    key: str
-    path: str
-    subject: str
-    to: str
-    type: str
-
-
-ResponseRule = int | str
-
-
-class Responses(TypedDict, total=False):
-    done: list[ResponseRule]
-    in_progress: list[ResponseRule]
-    refused: list[ResponseRule]
-    retry: list[ResponseRule]
-
-
-class _Poll(TypedDict):
-    responses: Responses
-
-
-class Poll(_Poll, total=False):
-    call: str
-    every: str
-    every_ms: int
-    within: str
-    within_ms: int
-
-
-WithoutOutput = Literal["wait", "continue"]
-
-
-class CallObject(TypedDict, total=False):
+class AbortReason(_AbortReason, total=False):
     body: Any
-    call: str
-    headers: dict[str, str]
-    message: Message
-    responses: Responses
-    sql: list[Statement]
+    branch: str
+    cure: str
 
 
-Call = str | CallObject
+AckWhen = Literal["decided", "applied"]
 
 
-class Ask(TypedDict):
-    call: Call
-    resource: str
+LockMode = Literal["exclusive", "shared"] | dict[str, Any]
+
+
+class AdvanceClock(TypedDict):
+    by_ms: int
 
 
 Expect = Literal["none", "exists", "any"] | int
-
-
-class StreamCheck(TypedDict):
-    expect: Expect
-    stream: str
-
-
-class EventQuery(TypedDict, total=False):
-    tags: list[str]
-    types: list[str]
-
-
-class _QueryCheck(TypedDict):
-    query: list[EventQuery]
-
-
-class QueryCheck(_QueryCheck, total=False):
-    after: int
-
-
-EventCheck = StreamCheck | QueryCheck
-Compensation = Literal["easy", "hard", "none"]
-
-
-class _NewEvent(TypedDict):
-    stream: str
-    type: str
-
-
-class NewEvent(_NewEvent, total=False):
-    data: Any
-    id: str
-    metadata: Any
-    personal: dict[str, Any]
-    schema_version: int
-    tags: list[str]
-    time: str
-
-
-class ReadEvents(TypedDict, total=False):
-    after: int
-    backwards: bool
-    before: int
-    correlationid: str
-    limit: int
-    prefix: str
-    query: list[EventQuery]
-    rows: int
-    since_ms: int
-    stream: str
-    tags: list[str]
-    types: list[str]
-    until_ms: int
-    upcast: str
 
 
 class Fence(TypedDict):
@@ -128,22 +40,64 @@ class Fence(TypedDict):
     token: int
 
 
+class _AppendedEvents(TypedDict):
+    position: int
+    versions: dict[str, int]
+
+
+class AppendedEvents(_AppendedEvents, total=False):
+    repeated: bool
+
+
+class _Asking(TypedDict):
+    attempts: int
+    resource: str
+
+
+class Asking(_Asking, total=False):
+    last_answer: str
+    next_attempt_at_ms: int
+
+
+AuditResult = Literal["done", "accepted", "refused", "unknown"]
+
+
+IfUnknown = Literal["run", "refuse"]
+
+
+Decide = Literal["log", "three_phase", "paxos"]
+
+
+TransactionIsolation = Literal["snapshot", "serializable"]
+
+
+Wait = Literal["outcome", "none"]
+
+
+class BoundStatement(TypedDict):
+    params: list[str]
+    text: str
+
+
+Compensation = Literal["easy", "hard", "none"]
+
+
 Isolation = Literal["read_committed", "repeatable_read", "serializable"]
-KeyOp = dict[str, Any]
-BranchKind = Literal["prepare", "step", "deliver"]
 
 
-class _Scan(TypedDict):
-    op: Literal["scan"]
-    prefix: str
+WrittenKind = Literal["prepare", "step", "deliver", "wait"]
 
 
-class Scan(_Scan, total=False):
-    above: int
-    after: str
-    below: int
-    limit: int
-    rows: int
+OnExhausted = Literal["abort", "pause"]
+
+
+OnRefusal = Literal["abort", "continue"]
+
+
+OnTimeout = Literal["abort", "continue"]
+
+
+Require = str | dict[str, Any]
 
 
 class Retry(TypedDict, total=False):
@@ -158,94 +112,307 @@ class Retry(TypedDict, total=False):
     within_ms: int
 
 
-WrittenKind = Literal["prepare", "step", "deliver", "wait"]
-OnTimeout = Literal["abort", "continue"]
-OnRefusal = Literal["abort", "continue"]
+Statement = list[Any]
+
+
 When = Literal["committed", "aborted"]
-Require = str | dict[str, Any]
-_BranchKeywords = TypedDict("_BranchKeywords", {"if": str, "try": Call}, total=False)
 
 
-class _Branch(TypedDict):
+WithoutOutput = Literal["wait", "continue"]
+
+
+BranchKind = Literal["prepare", "step", "deliver"]
+
+
+BranchState = Literal["waiting", "working", "done", "undone", "skipped", "not-done", "prepared", "read-only", "refused", "in-doubt", "stuck", "finished", "heuristic", "resolved"]
+
+
+Skipped = Literal["if", "cancelled"]
+
+
+class _CallAttempt(TypedDict):
+    call: str
+
+
+class CallAttempt(_CallAttempt, total=False):
+    answer: str
+    in_progress: bool
+    took_ms: int
+
+
+class _SentCall(TypedDict):
+    call: str
+    idempotency_key: str
+
+
+class SentCall(_SentCall, total=False):
+    body: str
+    params: list[list[Any]]
+
+
+class CancelDelivery(TypedDict):
+    branch: str
+
+
+class _RecoveryPoint(TypedDict):
     name: str
 
 
-class Branch(_Branch, _BranchKeywords, total=False):
-    absent_is_undone: bool
-    accept: str
-    after: list[str]
-    at_once: int
-    cancel: Call
-    checks: list[EventCheck]
-    compensation: Compensation
-    confirm: Call
-    delay: str
-    delay_ms: int
-    do: Call
-    events: list[NewEvent]
-    expect: Expect
-    fence: Fence
-    for_each: str
-    isolation: Isolation
-    keys: list[KeyOp | Scan]
-    kind: WrittenKind
-    lock_timeout: str
-    lock_timeout_ms: int
-    message: Message
-    no_return: bool
-    on_exhausted: OnExhausted
-    on_refusal: OnRefusal
-    on_timeout: OnTimeout
-    order_key: str
-    poll: Poll
-    read: ReadEvents
-    reply_within: str
-    reply_within_ms: int
-    require: Require
+class RecoveryPoint(_RecoveryPoint, total=False):
+    data: Any
+
+
+class ClockTime(TypedDict):
+    now_ms: int
+
+
+KeyEnd = Literal["done", "failed", "retry", "unknown"]
+
+
+class _StoredResponse(TypedDict):
+    status: int
+
+
+class StoredResponse(_StoredResponse, total=False):
+    base64: bool
+    body: str
+    headers: dict[str, str]
+    omitted: bool
+
+
+class _StepFailure(TypedDict):
+    at_ms: int
+    branch: str
+    failed_attempts: int
+    message: str
     resource: str
-    responses: Responses
-    retry: Retry
-    signal: str
-    signals: list[str]
-    sql: list[Statement]
-    statement_timeout: str
-    statement_timeout_ms: int
-    undo: Call
-    undo_retry: Retry
-    until: str
-    when: When
-    within: str
-    within_ms: int
-    without_output: WithoutOutput
+    verb: str
 
 
-Decide = Literal["log", "three_phase", "paxos"]
-Wait = Literal["outcome", "none"]
-TransactionIsolation = Literal["snapshot", "serializable"]
+class StepFailure(_StepFailure, total=False):
+    function: str
+    is_current: bool
+    stack: str
+    worker: str
 
 
-class BeginTransaction(TypedDict, total=False):
-    ack: AckWhen
-    ask: Ask
-    branches: list[Branch]
-    deadline: str
-    deadline_ms: int
-    decide: Decide
+class CutResource(TypedDict, total=False):
+    begin: list[str]
+    position: int
+    snapshot: str
+
+
+ReleaseLocks = Literal["at_end", "before_deliveries"]
+
+
+class EventFailed(TypedDict):
+    lease: str
+    position: int
+    reason: str
+
+
+class EventQuery(TypedDict, total=False):
+    tags: list[str]
+    types: list[str]
+
+
+class _EventsDone(TypedDict):
+    lease: str
+
+
+class EventsDone(_EventsDone, total=False):
+    positions: list[int]
+    release: bool
+
+
+class _StreamState(TypedDict):
+    first: int
+    last: int
+    name: str
+
+
+class StreamState(_StreamState, total=False):
+    closed: bool
+
+
+RawJson = Any
+
+
+class _FieldError(TypedDict):
+    message: str
+    pointer: str
+
+
+class FieldError(_FieldError, total=False):
+    missing: str
+
+
+FindingLevel = Literal["ok", "warning", "error"]
+
+
+class OpenRuns(TypedDict):
+    looping: int
+    overdue: int
+    running: int
+
+
+class _FlowAction(TypedDict):
     gid: str
-    hold: bool
-    input: Any
-    isolation: TransactionIsolation
-    joinable: bool
-    labels: dict[str, str]
-    lock_wait: str
-    lock_wait_ms: int
-    locks: list[str]
-    open: bool
+    state: str
+
+
+class FlowAction(_FlowAction, total=False):
+    error: str
+
+
+class FlowExpectation(TypedDict, total=False):
+    all_of: list[str]
+    one_of: list[str]
+    within_ms: int
+
+
+class _FlowEvent(TypedDict):
+    at_ms: int
+    clock: int
+    concurrent: list[int]
+    id: str
+    position: int
+    stream: str
+    type: str
+
+
+class FlowEvent(_FlowEvent, total=False):
+    causationid: str
+    cause: int
+    source: str
+
+
+FlowMode = Literal["one_of", "all_of"]
+
+
+FlowState = Literal["running", "completed", "compensated", "overdue", "looping"]
+
+
+GroupGivesUp = Literal["park", "skip"]
+
+
+GroupKey = Literal["stream"] | dict[str, Any]
+
+
+GroupStart = Literal["start", "end"] | int
+
+
+Health = Literal["unknown", "up", "down"]
+
+
+class Scope(TypedDict, total=False):
+    prefixes: list[str]
+    resources: list[str]
+    sagas: list[str]
+
+
+KeyOp = dict[str, Any]
+
+
+class _Lease(TypedDict):
+    lease: str
+    lock: str
+    token: int
+    ttl_ms: int
+
+
+class Lease(_Lease, total=False):
+    waited_ms: int
+
+
+MessageFormat = Literal["structured", "binary", "plain"]
+
+
+Outcome = Literal["committed", "aborted", "unknown"]
+
+
+class _ProjectionProgress(TypedDict):
+    position: int
+    version: int
+
+
+class ProjectionProgress(_ProjectionProgress, total=False):
+    error: str
+    live: bool
+
+
+ReceiptStatus = Literal["taken", "kept", "repeated", "ignored"]
+
+
+class RenewEvents(TypedDict):
+    lease: str
+
+
+class _RenewKey(TypedDict):
     owner: str
-    sessions: dict[str, str]
-    timeout: str
-    timeout_ms: int
-    wait: Wait
+
+
+class RenewKey(_RenewKey, total=False):
+    lease_ms: int
+
+
+class _RenewLeases(TypedDict):
+    leases: list[str]
+
+
+class RenewLeases(_RenewLeases, total=False):
+    ttl_ms: int
+
+
+class _RenewedLeases(TypedDict):
+    renewed: dict[str, int]
+
+
+class RenewedLeases(_RenewedLeases, total=False):
+    lost: dict[str, str]
+
+
+ReplyOp = Literal["do", "undo"]
+
+
+ReplyResult = Literal["done", "refused"]
+
+
+class ReportDecided(TypedDict):
+    decided: dict[str, list[int]]
+    gid_prefix: str
+    secret: str
+
+
+ResponseRule = int | str
+
+
+class ResultSet(TypedDict):
+    columns: list[str]
+    rows: list[list[Any]]
+
+
+class _SagaLine(TypedDict):
+    applied_at_ms: int
+    name: str
+    versions: list[int]
+
+
+class SagaLine(_SagaLine, total=False):
+    description: str
+
+
+class _Scan(TypedDict):
+    op: Literal["scan"]
+    prefix: str
+
+
+class Scan(_Scan, total=False):
+    above: int
+    after: str
+    below: int
+    limit: int
+    rows: int
 
 
 class _Session(TypedDict):
@@ -265,30 +432,580 @@ class Session(_Session, total=False):
 SessionKind = Literal["session"]
 
 
+State = Literal["preparing", "running", "held", "deciding", "committing", "aborting", "committed", "aborted", "mixed"]
+
+
+class _StuckAt(TypedDict):
+    last_answer: str
+    resource: str
+
+
+class StuckAt(_StuckAt, total=False):
+    branch: str
+
+
+class _TakeCut(TypedDict):
+    resources: list[str]
+
+
+class TakeCut(_TakeCut, total=False):
+    keep_ms: int
+    timeout_ms: int
+
+
+class TakeEvents(TypedDict, total=False):
+    lease_ms: int
+    limit: int
+    request: str
+    upcast: str
+    wait_ms: int
+    worker: str
+
+
+class _TakeSessionLease(TypedDict):
+    resources: list[str]
+
+
+class TakeSessionLease(_TakeSessionLease, total=False):
+    deadline_ms: int
+    local: str
+
+
+Ticket = str
+
+
+WaitingFor = Literal["signal", "time", "reply"]
+
+
+class WorkerCall(TypedDict):
+    attempt: int
+    body: str
+    branch: str
+    gid: str
+    headers: dict[str, str]
+    lease: str
+    saga: str
+    step: str
+    timeout_ms: int
+    verb: str
+    version: int
+
+
+class WorkerException(TypedDict, total=False):
+    message: str
+    stack: str
+    type: str
+
+
+WorkerOutcome = Literal["done", "refused", "failed", "not_started"]
+
+
+WorkerStopReason = Literal["aborted", "timeout", "lost"]
+
+
+class AcquireLock(TypedDict, total=False):
+    delay_ms: int
+    mode: LockMode
+    owner: str
+    request: str
+    ttl_ms: int
+    wait_ms: int
+
+
+class _LockHolder(TypedDict):
+    granted_at_ms: int
+    owner: str
+    token: int
+
+
+class LockHolder(_LockHolder, total=False):
+    expires_in_ms: int
+    lost: bool
+    mode: LockMode
+    transaction: bool
+
+
+class StreamCheck(TypedDict):
+    expect: Expect
+    stream: str
+
+
+class _AuditEntry(TypedDict):
+    at_ms: int
+    by: str
+    command: str
+    id: int
+    result: AuditResult
+
+
+class AuditEntry(_AuditEntry, total=False):
+    arguments: dict[str, str]
+    code: str
+    reason: str
+    request_id: str
+    taken: list[str]
+    target: str
+
+
+class BeginKey(TypedDict, total=False):
+    caller: str
+    fingerprint: dict[str, str]
+    if_unknown: IfUnknown
+    lease_ms: int
+    look: bool
+    request: str
+    retain_ms: int
+    wait_ms: int
+    worker: str
+
+
+class RunSaga(TypedDict, total=False):
+    ack: AckWhen
+    gid: str
+    input: Any
+    labels: dict[str, str]
+    version: int
+    wait: Wait
+
+
+class BoundSession(TypedDict):
+    begin: list[BoundStatement]
+    decide: list[BoundStatement]
+    prepare: list[BoundStatement]
+
+
+class StepOptions(TypedDict, total=False):
+    on_exhausted: OnExhausted
+
+
+class _TimelineEntry(TypedDict):
+    at_ms: int
+    what: str
+
+
+class TimelineEntry(_TimelineEntry, total=False):
+    attempt: CallAttempt
+    begins_polling: bool
+    branch: str
+    call: str
+    committed: bool
+    detail: str
+    position: int
+    results: dict[str, str]
+    took_ms: int
+    tries: int
+
+
+class CheckpointKey(TypedDict):
+    owner: str
+    point: RecoveryPoint
+
+
+class _KeyRun(TypedDict):
+    attempt: int
+    lease_ms: int
+    owner: str
+    scope: str
+
+
+class KeyRun(_KeyRun, total=False):
+    points: list[RecoveryPoint]
+
+
+class _CompleteKey(TypedDict):
+    owner: str
+
+
+class CompleteKey(_CompleteKey, total=False):
+    end: KeyEnd
+    response: StoredResponse
+
+
+class KeyReplay(TypedDict):
+    done_at_ms: int
+    expires_at_ms: int
+    response: StoredResponse
+
+
+class _CurrentStep(TypedDict):
+    branch: str
+    verb: str
+
+
+class CurrentStep(_CurrentStep, total=False):
+    failure: StepFailure
+
+
+class Cut(TypedDict):
+    expires_at_ms: int
+    id: str
+    resources: dict[str, CutResource]
+
+
+class _QueryCheck(TypedDict):
+    query: list[EventQuery]
+
+
+class QueryCheck(_QueryCheck, total=False):
+    after: int
+
+
+class ReadEvents(TypedDict, total=False):
+    after: int
+    backwards: bool
+    before: int
+    correlationid: str
+    limit: int
+    prefix: str
+    query: list[EventQuery]
+    rows: int
+    since_ms: int
+    stream: str
+    tags: list[str]
+    types: list[str]
+    until_ms: int
+    upcast: str
+
+
+class _FailedCheck(TypedDict):
+    detail: str
+    field: str
+
+
+class FailedCheck(_FailedCheck, total=False):
+    position: int
+    stream: StreamState
+
+
+class _FailedItem(TypedDict):
+    id: str
+    index: int
+
+
+class FailedItem(_FailedItem, total=False):
+    attempts: int
+    item: RawJson
+    last_answer: str
+    output: RawJson
+    refused: bool
+    stuck: bool
+
+
+class _NewEvent(TypedDict):
+    stream: str
+    type: str
+
+
+class NewEvent(_NewEvent, total=False):
+    data: RawJson
+    id: str
+    metadata: RawJson
+    personal: dict[str, RawJson]
+    schema_version: int
+    tags: list[str]
+    time: str
+
+
+class _SendSignal(TypedDict):
+    name: str
+
+
+class SendSignal(_SendSignal, total=False):
+    data: RawJson
+
+
+class _Snapshot(TypedDict):
+    at_ms: int
+    first: int
+    format: str
+    position: int
+    state: RawJson
+    version: int
+
+
+class Snapshot(_Snapshot, total=False):
+    subjects: list[str]
+
+
+class _StoredEvent(TypedDict):
+    at_ms: int
+    position: int
+    stream: str
+    type: str
+    version: int
+
+
+class StoredEvent(_StoredEvent, total=False):
+    data: RawJson
+    id: str
+    metadata: RawJson
+    personal: dict[str, RawJson]
+    schema_version: int
+    tags: list[str]
+    time: str
+
+
+class _SagaFinding(TypedDict):
+    code: str
+    level: FindingLevel
+    message: str
+
+
+class SagaFinding(_SagaFinding, total=False):
+    better: str
+    branch: str
+
+
+class FlowExpected(TypedDict):
+    after: int
+    due_at_ms: int
+    missing: list[str]
+    mode: FlowMode
+    overdue: bool
+
+
+class FlowRunSummary(TypedDict):
+    correlationid: str
+    flow: str
+    missing: list[str]
+    started_at_ms: int
+    state: FlowState
+    updated_at_ms: int
+
+
+class GroupRetry(TypedDict, total=False):
+    attempts: int
+    cap_ms: int
+    first_ms: int
+    then: GroupGivesUp
+
+
+class _Resource(TypedDict):
+    calls: int
+    health: Health
+    kind: str
+    name: str
+
+
+class Resource(_Resource, total=False):
+    call_timeout_ms: int
+    foreign: int
+    last_fault: str
+    oldest_in_doubt_ms: int
+    peer: str
+    prepared: int
+    scanned_at_ms: int
+    stuck: int
+    unfit: str
+
+
+class _Identity(TypedDict):
+    role: str
+    tokens: bool
+
+
+class Identity(_Identity, total=False):
+    dev: bool
+    expires_at_ms: int
+    name: str
+    scope: Scope
+    without_payloads: bool
+
+
+class Message(TypedDict, total=False):
+    causationid: str
+    correlationid: str
+    data: Any
+    format: MessageFormat
+    headers: dict[str, str]
+    key: str
+    path: str
+    subject: str
+    to: str
+    type: str
+
+
+class _Receipt(TypedDict):
+    branch: str
+    gid: str
+    status: ReceiptStatus
+
+
+class Receipt(_Receipt, total=False):
+    differs: bool
+
+
+class _SendReply(TypedDict):
+    branch: str
+
+
+class SendReply(_SendReply, total=False):
+    op: ReplyOp
+    output: RawJson
+    reason: str
+    result: ReplyResult
+
+
+class Responses(TypedDict, total=False):
+    done: list[ResponseRule]
+    in_progress: list[ResponseRule]
+    refused: list[ResponseRule]
+    retry: list[ResponseRule]
+
+
+ShardOp = KeyOp | Scan
+
+
 class SessionBranch(TypedDict):
     kind: SessionKind
     name: str
     resource: str
 
 
-class _Asking(TypedDict):
-    attempts: int
-    resource: str
+_Waiting = TypedDict("_Waiting", {"for": WaitingFor, "since_ms": int})
 
 
-class Asking(_Asking, total=False):
-    last_answer: str
-    next_attempt_at_ms: int
+class Waiting(_Waiting, total=False):
+    branch: str
+    signal: str
+    signals: list[str]
+    until_ms: int
 
 
-class _SentCall(TypedDict):
-    call: str
-    idempotency_key: str
+class _WorkerResult(TypedDict):
+    lease: str
+    outcome: WorkerOutcome
 
 
-class SentCall(_SentCall, total=False):
+class WorkerResult(_WorkerResult, total=False):
     body: str
-    params: list[list[Any]]
+    exception: WorkerException
+    function: str
+    needs_undo: bool
+
+
+class WorkerStop(TypedDict):
+    lease: str
+    reason: WorkerStopReason
+
+
+class _LockHeld(TypedDict):
+    holders: list[LockHolder]
+    name: str
+    place: int
+
+
+class LockHeld(_LockHeld, total=False):
+    expires_in_ms: int
+
+
+class _AuditPage(TypedDict):
+    entries: list[AuditEntry]
+
+
+class AuditPage(_AuditPage, total=False):
+    next: str
+
+
+class _UnguardedSession(TypedDict):
+    begin: list[str]
+    decide: list[str]
+    guard: list[str]
+    prepare: list[str]
+
+
+class UnguardedSession(_UnguardedSession, total=False):
+    bound: BoundSession
+
+
+EventCheck = StreamCheck | QueryCheck
+
+
+class _ItemsView(TypedDict):
+    applied: int
+    count: int
+    done: int
+    failed: int
+    not_done: int
+
+
+class ItemsView(_ItemsView, total=False):
+    failures: list[FailedItem]
+
+
+class EventPage(TypedDict):
+    events: list[StoredEvent]
+    next: int
+
+
+class _StreamPage(TypedDict):
+    events: list[StoredEvent]
+    stream: StreamState
+
+
+class StreamPage(_StreamPage, total=False):
+    next: int
+
+
+class _TakenEvent(TypedDict):
+    event: StoredEvent
+    key: str
+
+
+class TakenEvent(_TakenEvent, total=False):
+    tries: int
+
+
+class _FlowRun(TypedDict):
+    correlationid: str
+    events: list[FlowEvent]
+    expected: list[FlowExpected]
+    flow: str
+    left_out: int
+    started_at_ms: int
+    state: FlowState
+    updated_at_ms: int
+    was_overdue: bool
+
+
+class FlowRun(_FlowRun, total=False):
+    action: FlowAction
+    loop: list[str]
+
+
+class _FlowRunList(TypedDict):
+    runs: list[FlowRunSummary]
+
+
+class FlowRunList(_FlowRunList, total=False):
+    next: str
+
+
+_GroupSettingsKeywords = TypedDict("_GroupSettingsKeywords", {"from": GroupStart}, total=False)
+
+
+class GroupSettings(_GroupSettingsKeywords, total=False):
+    key: GroupKey
+    prefix: str
+    retry: GroupRetry
+    stop_loops: bool
+    tags: list[str]
+    types: list[str]
+
+
+class OnOverdue(TypedDict, total=False):
+    message: Message
+    resource: str
+    run: str
+
+
+class CallObject(TypedDict, total=False):
+    body: Any
+    call: str
+    headers: dict[str, str]
+    message: Message
+    responses: Responses
+    sql: list[Statement]
 
 
 class _CallView(TypedDict):
@@ -305,73 +1022,123 @@ class CallView(_CallView, total=False):
     sql: list[str]
 
 
-BranchState = Literal[
-    "waiting",
-    "working",
-    "done",
-    "undone",
-    "skipped",
-    "not-done",
-    "prepared",
-    "read-only",
-    "refused",
-    "in-doubt",
-    "stuck",
-    "finished",
-    "heuristic",
-    "resolved",
-]
-WaitingFor = Literal["signal", "time", "reply"]
-_Waiting = TypedDict("_Waiting", {"for": WaitingFor, "since_ms": int})
+class Defaults(TypedDict, total=False):
+    on_exhausted: OnExhausted
+    release_locks: ReleaseLocks
+    responses: Responses
+    retry: Retry
+    steps: dict[str, StepOptions]
+    undo_retry: Retry
 
 
-class Waiting(_Waiting, total=False):
-    branch: str
-    signal: str
-    signals: list[str]
-    until_ms: int
+class _Poll(TypedDict):
+    responses: Responses
 
 
-class _AbortReason(TypedDict):
-    code: str
-    message: str
-    retryable: bool
+class Poll(_Poll, total=False):
+    call: str
+    every: str
+    every_ms: int
+    within: str
+    within_ms: int
 
 
-class AbortReason(_AbortReason, total=False):
-    body: Any
-    branch: str
-    cure: str
+class _LeasedWork(TypedDict):
+    deadline: int
+    secret: str
 
 
-class _FailedItem(TypedDict):
-    id: str
-    index: int
+class LeasedWork(_LeasedWork, total=False):
+    is_decide_sent: bool
+    sessions: list[SessionBranch]
 
 
-class FailedItem(_FailedItem, total=False):
-    attempts: int
-    item: Any
-    last_answer: str
-    output: Any
-    refused: bool
+class _TransactionLine(TypedDict):
+    changed_at_ms: int
+    gid: str
+    resources: list[str]
+    state: State
+
+
+class TransactionLine(_TransactionLine, total=False):
+    labels: dict[str, str]
+    restarted: bool
+    saga: str
+    steps: list[CurrentStep]
     stuck: bool
+    stuck_at: list[StuckAt]
+    waiting: list[Waiting]
 
 
-class _ItemsView(TypedDict):
-    applied: int
-    count: int
-    done: int
-    failed: int
-    not_done: int
+class _WorkerPoll(TypedDict):
+    worker: str
 
 
-class ItemsView(_ItemsView, total=False):
-    failures: list[FailedItem]
+class WorkerPoll(_WorkerPoll, total=False):
+    capacity: int
+    results: list[WorkerResult]
+    running: list[str]
+    sagas: list[str]
+    silent_ms: int
+    stopping: bool
+    take: int
+    take_by_step: dict[str, int]
+    wait_ms: int
 
 
-Skipped = Literal["if", "cancelled"]
-_BranchViewKeywords = TypedDict("_BranchViewKeywords", {"if": str}, total=False)
+class _WorkerOrders(TypedDict):
+    calls: list[WorkerCall]
+    lease_ms: int
+    send_again: list[str]
+    stop: list[WorkerStop]
+
+
+class WorkerOrders(_WorkerOrders, total=False):
+    takes_function_names: bool
+
+
+class _SessionTemplate(TypedDict):
+    letter: str
+    session: Session
+
+
+class SessionTemplate(_SessionTemplate, total=False):
+    decide: list[str]
+    decide_alone: list[str]
+    quick_begin: list[str]
+    unguarded: UnguardedSession
+
+
+class AppendEvents(TypedDict, total=False):
+    checks: list[EventCheck]
+    events: list[NewEvent]
+    expect: Expect
+    fence: Fence
+
+
+class _TakenEvents(TypedDict):
+    events: list[TakenEvent]
+
+
+class TakenEvents(_TakenEvents, total=False):
+    lease: str
+    lease_ms: int
+
+
+class _FlowDefinition(TypedDict):
+    flow: str
+    start: str
+
+
+class FlowDefinition(_FlowDefinition, total=False):
+    compensated: list[str]
+    completed: list[str]
+    description: str
+    expect: dict[str, FlowExpectation]
+    on_overdue: OnOverdue
+
+
+Call = str | CallObject
 
 
 class _BranchView(TypedDict):
@@ -379,6 +1146,9 @@ class _BranchView(TypedDict):
     name: str
     resource: str
     state: BranchState
+
+
+_BranchViewKeywords = TypedDict("_BranchViewKeywords", {"if": str}, total=False)
 
 
 class BranchView(_BranchView, _BranchViewKeywords, total=False):
@@ -414,72 +1184,121 @@ class BranchView(_BranchView, _BranchViewKeywords, total=False):
     without_output: WithoutOutput
 
 
-Outcome = Literal["committed", "aborted", "unknown"]
+class AbortTransaction(TypedDict, total=False):
+    leased: LeasedWork
+    reason: str
+    retryable: bool
 
 
-class ResultSet(TypedDict):
-    columns: list[str]
-    rows: list[list[Any]]
+class CommitTransaction(TypedDict, total=False):
+    ack: AckWhen
+    joined: list[str]
+    leased: LeasedWork
+    own_commits: list[str]
+    owner: str
+    reason: str
 
 
-State = Literal[
-    "preparing",
-    "running",
-    "held",
-    "deciding",
-    "committing",
-    "aborting",
-    "committed",
-    "aborted",
-    "mixed",
-]
+class OpenLeased(TypedDict):
+    leased: LeasedWork
+    owner: str
 
 
-class _CallAttempt(TypedDict):
-    call: str
+class _TransactionPage(TypedDict):
+    transactions: list[TransactionLine]
 
 
-class CallAttempt(_CallAttempt, total=False):
-    answer: str
-    in_progress: bool
-    took_ms: int
+class TransactionPage(_TransactionPage, total=False):
+    next: str
+    unchecked: list[str]
 
 
-class _TimelineEntry(TypedDict):
-    at_ms: int
-    what: str
+class _SessionLease(TypedDict):
+    deadline_ms: int
+    first_number: int
+    gid_prefix: str
+    last_number: int
+    secret: str
+    sessions: dict[str, SessionTemplate]
+    usable_ms: int
 
 
-class TimelineEntry(_TimelineEntry, total=False):
-    attempt: CallAttempt
-    begins_polling: bool
-    branch: str
-    call: str
-    committed: bool
-    detail: str
-    position: int
-    results: dict[str, str]
-    took_ms: int
-    tries: int
+class SessionLease(_SessionLease, total=False):
+    unavailable: list[str]
 
 
-Ticket = str
+class _Flow(TypedDict):
+    behind: int
+    definition: FlowDefinition
+    name: str
+    open: OpenRuns
+    updated_at_ms: int
 
 
-class _StepFailure(TypedDict):
-    at_ms: int
-    branch: str
-    failed_attempts: int
-    message: str
+class Flow(_Flow, total=False):
+    trouble: str
+    warnings: list[SagaFinding]
+
+
+class Ask(TypedDict):
+    call: Call
     resource: str
-    verb: str
 
 
-class StepFailure(_StepFailure, total=False):
-    function: str
-    is_current: bool
-    stack: str
-    worker: str
+class _Branch(TypedDict):
+    name: str
+
+
+_BranchKeywords = TypedDict("_BranchKeywords", {"if": str, "try": Call}, total=False)
+
+
+class Branch(_Branch, _BranchKeywords, total=False):
+    absent_is_undone: bool
+    accept: str
+    after: list[str]
+    at_once: int
+    cancel: Call
+    checks: list[EventCheck]
+    compensation: Compensation
+    confirm: Call
+    delay: str
+    delay_ms: int
+    do: Call
+    events: list[NewEvent]
+    expect: Expect
+    fence: Fence
+    for_each: str
+    isolation: Isolation
+    keys: list[ShardOp]
+    kind: WrittenKind
+    lock_timeout: str
+    lock_timeout_ms: int
+    message: Message
+    no_return: bool
+    on_exhausted: OnExhausted
+    on_refusal: OnRefusal
+    on_timeout: OnTimeout
+    order_key: str
+    poll: Poll
+    read: ReadEvents
+    reply_within: str
+    reply_within_ms: int
+    require: Require
+    resource: str
+    responses: Responses
+    retry: Retry
+    signal: str
+    signals: list[str]
+    sql: list[Statement]
+    statement_timeout: str
+    statement_timeout_ms: int
+    undo: Call
+    undo_retry: Retry
+    until: str
+    when: When
+    within: str
+    within_ms: int
+    without_output: WithoutOutput
 
 
 class _Transaction(TypedDict):
@@ -513,149 +1332,32 @@ class Transaction(_Transaction, total=False):
     waiting: list[Waiting]
 
 
-class _CurrentStep(TypedDict):
-    branch: str
-    verb: str
+class FlowList(TypedDict):
+    flows: list[Flow]
 
 
-class CurrentStep(_CurrentStep, total=False):
-    failure: StepFailure
-
-
-class _StuckAt(TypedDict):
-    last_answer: str
-    resource: str
-
-
-class StuckAt(_StuckAt, total=False):
-    branch: str
-
-
-class _TransactionLine(TypedDict):
-    changed_at_ms: int
+class BeginTransaction(TypedDict, total=False):
+    ack: AckWhen
+    ask: Ask
+    branches: list[Branch]
+    deadline: str
+    deadline_ms: int
+    decide: Decide
     gid: str
-    resources: list[str]
-    state: State
-
-
-class TransactionLine(_TransactionLine, total=False):
+    hold: bool
+    input: Any
+    isolation: TransactionIsolation
+    joinable: bool
     labels: dict[str, str]
-    restarted: bool
-    saga: str
-    steps: list[CurrentStep]
-    stuck: bool
-    stuck_at: list[StuckAt]
-    waiting: list[Waiting]
-
-
-class _TransactionPage(TypedDict):
-    transactions: list[TransactionLine]
-
-
-class TransactionPage(_TransactionPage, total=False):
-    next: str
-    unchecked: list[str]
-
-
-ReceiptStatus = Literal["taken", "kept", "repeated", "ignored"]
-
-
-class _Receipt(TypedDict):
-    branch: str
-    gid: str
-    status: ReceiptStatus
-
-
-class Receipt(_Receipt, total=False):
-    differs: bool
-
-
-class _StreamState(TypedDict):
-    first: int
-    last: int
-    name: str
-
-
-class StreamState(_StreamState, total=False):
-    closed: bool
-
-
-class _FailedCheck(TypedDict):
-    detail: str
-    field: str
-
-
-class FailedCheck(_FailedCheck, total=False):
-    position: int
-    stream: StreamState
-
-
-LockMode = Literal["exclusive", "shared"] | dict[str, Any]
-
-
-class _LockHolder(TypedDict):
-    granted_at_ms: int
+    lock_wait: str
+    lock_wait_ms: int
+    locks: list[str]
+    open: bool
     owner: str
-    token: int
-
-
-class LockHolder(_LockHolder, total=False):
-    expires_in_ms: int
-    lost: bool
-    mode: LockMode
-    transaction: bool
-
-
-class _LockHeld(TypedDict):
-    holders: list[LockHolder]
-    name: str
-    place: int
-
-
-class LockHeld(_LockHeld, total=False):
-    expires_in_ms: int
-
-
-class _FieldError(TypedDict):
-    message: str
-    pointer: str
-
-
-class FieldError(_FieldError, total=False):
-    missing: str
-
-
-class _Problem(TypedDict):
-    code: str
-    detail: str
-    status: int
-    title: str
-    type: str
-
-
-class Problem(_Problem, total=False):
-    branch: str
-    cure: str
-    differs: list[str]
-    failed_checks: list[FailedCheck]
-    field_errors: list[FieldError]
-    lock: LockHeld
-    prefixes: list[str]
-    retryable: bool
-    transaction: Transaction
-
-
-class StepOptions(TypedDict, total=False):
-    on_exhausted: OnExhausted
-
-
-class Defaults(TypedDict, total=False):
-    on_exhausted: OnExhausted
-    release_locks: ReleaseLocks
-    responses: Responses
-    retry: Retry
-    steps: dict[str, StepOptions]
-    undo_retry: Retry
+    sessions: dict[str, str]
+    timeout: str
+    timeout_ms: int
+    wait: Wait
 
 
 class _SagaDefinition(TypedDict):
@@ -679,18 +1381,24 @@ class SagaDefinition(_SagaDefinition, total=False):
     timeout_ms: int
 
 
-FindingLevel = Literal["ok", "warning", "error"]
-
-
-class _SagaFinding(TypedDict):
+class _Problem(TypedDict):
     code: str
-    level: FindingLevel
-    message: str
+    detail: str
+    status: int
+    title: str
+    type: str
 
 
-class SagaFinding(_SagaFinding, total=False):
-    better: str
+class Problem(_Problem, total=False):
     branch: str
+    cure: str
+    differs: list[str]
+    failed_checks: list[FailedCheck]
+    field_errors: list[FieldError]
+    lock: LockHeld
+    prefixes: list[str]
+    retryable: bool
+    transaction: Transaction
 
 
 class _Saga(TypedDict):
@@ -700,12 +1408,3 @@ class _Saga(TypedDict):
 
 class Saga(_Saga, total=False):
     findings: list[SagaFinding]
-
-
-class RunSaga(TypedDict, total=False):
-    ack: AckWhen
-    gid: str
-    input: Any
-    labels: dict[str, str]
-    version: int
-    wait: Wait

@@ -212,7 +212,7 @@ class Leasable(Open):
             if (leased := self._leased) is None or self._state is _State.OPEN:
                 return
             self._state = _State.OPENING
-        body = {"owner": self._owner, "leased": self._work(leased)}
+        body: wire.OpenLeased = {"owner": self._owner, "leased": self._work(leased)}
         call = await link.call("POST", f"{self._path}:open", body, headers=headers, lean=True)
         self._judge_lease(call)
         seen = seen_in(link, self.gid, call)
@@ -227,9 +227,13 @@ class Leasable(Open):
         if seen["outcome"] != "unknown":
             self._note(seen)
 
-    def _work(self, leased: LeasedGid) -> dict[str, Any]:
+    def _work(self, leased: LeasedGid) -> wire.LeasedWork:
         secret, sessions = leased.lease.secret, self._leased_sessions
-        work = {"secret": secret, "deadline": leased.deadline, "sessions": sessions}
+        work: wire.LeasedWork = {
+            "secret": secret,
+            "deadline": leased.deadline,
+            "sessions": sessions,
+        }
         return {**work, "is_decide_sent": True} if self._state is _State.DECIDING else work
 
     def _judge_lease(self, call: Call) -> None:

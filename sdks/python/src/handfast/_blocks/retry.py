@@ -7,6 +7,7 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeVar, cast
 
+from .. import wire
 from .._io import Backoff
 from .._link.node_calls import Link
 from ..errors import Aborted, HandfastError
@@ -40,7 +41,9 @@ async def _latest_try(link: Link, gid: str, number: int) -> int:
     """The highest try that the node lists, from `number` on. All tries before that have aborted."""
     prefix = gid_of_try(gid, number).removesuffix(str(number))
     try:
-        page = await link.json("GET", "/v1/transactions", query={"prefix": prefix})
+        page: wire.TransactionPage = await link.json(
+            "GET", "/v1/transactions", query={"prefix": prefix}
+        )
     except HandfastError:
         # Without the list, the caller only takes longer.
         return number

@@ -207,7 +207,7 @@ class Streams(Generic[S]):
         while True:
             query = {"from": loaded.version + 1, "limit": PAGE, "upcast": self._codec.upcast}
             try:
-                page = await self._link.json("GET", path, query=query)
+                page: wire.StreamPage = await self._link.json("GET", path, query=query)
             except NotFound as error:
                 if error.code == "no_such_stream":
                     return loaded
@@ -297,9 +297,15 @@ class Streams(Generic[S]):
         before, after = (getattr(one, "__dict__", one) for one in (loaded.state, restored))
         if type(restored) is not type(loaded.state) or before != after:
             raise ValueError("the state comes back from JSON as another: declare all its types")
-        snapshot = {name: getattr(loaded, name) for name in ("version", "position", "at_ms")}
-        snapshot |= {"format": self._snapshots.format, "first": loaded._first, "state": state}
-        snapshot["subjects"] = sorted(loaded._subjects)
+        snapshot: wire.Snapshot = {
+            "version": loaded.version,
+            "position": loaded.position,
+            "at_ms": loaded.at_ms,
+            "format": self._snapshots.format,
+            "first": loaded._first,
+            "state": state,
+            "subjects": sorted(loaded._subjects),
+        }
         await self._link.json("PUT", _snapshot_path(loaded.stream), snapshot, patience=patience)
 
     async def _restore(self, stream: str) -> Loaded[S] | None:
@@ -307,7 +313,7 @@ class Streams(Generic[S]):
         if self._snapshots is None:
             return None
         try:
-            kept = await self._link.json("GET", _snapshot_path(stream), patience=0)
+            kept: wire.Snapshot = await self._link.json("GET", _snapshot_path(stream), patience=0)
             if kept["format"] != self._snapshots.format:
                 return None
             state = _types.load(self._state, kept["state"], "state")
@@ -331,8 +337,8 @@ def _executed(streams: dict[str, Loaded[S]], position: int, repeated: bool) -> E
 
 def _is_race(error: BadRequest) -> bool:
     """Whether another append came between. A stream that is closed stays so."""
-    failed: Any = error.problem.get("failed_checks", [])
-    is_closed = any((check.get("stream") or {}).get("closed") for check in failed)
+    failed = error.problem.get("failed_checks", [])
+    is_closed = any(stream.get("closed") for check in failed if (stream := check.get("stream")))
     return error.code == "events_conflict" and not is_closed
 
 

@@ -10,6 +10,7 @@ import threading
 import time
 from dataclasses import dataclass, field
 
+from .. import wire
 from .._io import ReceivedResponse, block
 from .node_calls import Link
 
@@ -89,8 +90,9 @@ async def _send(link: Link, gid_prefix: str, secret: str, decided: list[tuple[st
     numbers: dict[str, list[int]] = {}
     for resource, number in decided:
         numbers.setdefault(resource, []).append(number)
+    report: wire.ReportDecided = {"gid_prefix": gid_prefix, "secret": secret, "decided": numbers}
     # The SDK's exact encoder would make a call for each number.
-    body = json.dumps({"gid_prefix": gid_prefix, "secret": secret, "decided": numbers}).encode()
+    body = json.dumps(report).encode()
     path = "/v1/session-leases:report"
     with contextlib.suppress(Exception):
         call = await link.call("POST", path, body, patience=0, attempt=_WITHIN, lean=True)

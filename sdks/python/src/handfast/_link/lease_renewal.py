@@ -24,7 +24,7 @@ class Renewal:
     """Posts `body` to `path` until it is stopped or refused. `sent` is when the lease began."""
 
     def __init__(
-        self, link: Link, path: str, body: Mapping[str, str], lease_ms: int, sent: float
+        self, link: Link, path: str, body: Mapping[str, object], lease_ms: int, sent: float
     ) -> None:
         self._lease = lease_ms / 1000
         self._sent = sent
@@ -41,7 +41,7 @@ class Renewal:
         self._is_stopped = True
         self._job.cancel()
 
-    async def _renew(self, link: Link, path: str, body: Mapping[str, str]) -> None:
+    async def _renew(self, link: Link, path: str, body: Mapping[str, object]) -> None:
         due = self._sent + self._lease / 3
         while not self._is_stopped:
             now = time.monotonic()

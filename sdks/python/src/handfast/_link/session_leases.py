@@ -12,6 +12,7 @@ from concurrent.futures import Future
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
+from .. import wire
 from .._db.quick_begin import LeasedSession, QuickBegin
 from .._io import AsyncIo, ReceivedResponse
 from ..errors import HandfastError, Unknown
@@ -36,7 +37,7 @@ def _formats(statements: list[str]) -> list[str]:
 class SessionTemplate:
     """The statements of all sessions at one resource."""
 
-    def __init__(self, answer: Any) -> None:
+    def __init__(self, answer: wire.SessionTemplate) -> None:
         session = answer["session"]
         self.letter: str = answer["letter"]
         self._database, self._close = session["database"], session["close"]
@@ -73,7 +74,7 @@ class SessionTemplate:
 class Lease:
     """The answer of the node, from the moment of its arrival."""
 
-    def __init__(self, answer: Any) -> None:
+    def __init__(self, answer: wire.SessionLease) -> None:
         self._arrived, self._arrived_by_wall = time.monotonic(), time.time()
         self.gid_prefix: str = answer["gid_prefix"]
         self.secret: str = answer["secret"]
@@ -154,7 +155,7 @@ class ProcessLeases:
                 raise self._link.error(failed)
         failed = None
         try:
-            body = {"resources": [], "deadline_ms": deadline_ms}
+            body: wire.TakeSessionLease = {"resources": [], "deadline_ms": deadline_ms}
             # A lease that never arrives is never used, so a lost response leaves nothing unknown.
             call = await self._link.call("POST", "/v1/session-leases", body, reads=True, lean=True)
             if not isinstance(call.last, ReceivedResponse) or call.last.status >= 500:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from .. import wire
 from .._db.connection import adapt
 from .._db.driver_errors import is_mysql_disconnect
-from .._db.quick_begin import QuickBegin
+from .._db.quick_begin import LeasedSession, QuickBegin
 from .table_locks import TableLocks
 from .watch import Watch
 
@@ -133,7 +133,7 @@ def send_begin(
     session: wire.Session | None, driver: object, send: Callable[[list[str]], None]
 ) -> None:
     """`driver` is the driver's own connection, on which `send` sends."""
-    if session and isinstance(quick := session.get("quick_begin"), QuickBegin):
+    if session and isinstance(quick := cast(LeasedSession, session).get("quick_begin"), QuickBegin):
         quick.send(driver, send, session["begin"])
     else:
         send(begin_statements(session))

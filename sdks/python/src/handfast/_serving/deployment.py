@@ -9,7 +9,7 @@ from typing import Any, cast
 from .. import wire
 from .._fields.event_ids import has_generated_id
 from .._fields.starts import started_saga
-from .._link.node_calls import Link, escape, present
+from .._link.node_calls import Link, escape
 from ..errors import BadRequest, MissingHandlers, NotFound, NotHandfast, OpenRuns, ProblemError
 from ..saga import Saga
 
@@ -26,9 +26,10 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
         branches = saga.definition()["branches"]
         for step in saga._steps.values():
             step._functions["do"].warn_of_null_tests(branches)
-    lines = await link.json("GET", "/v1/sagas")
+    lines: list[wire.SagaLine] = await link.json("GET", "/v1/sagas")
     stored = {(line["name"], version) for line in lines for version in line["versions"]}
-    known = {resource["name"] for resource in await link.json("GET", "/v1/resources")}
+    resources: list[wire.Resource] = await link.json("GET", "/v1/resources")
+    known = {resource["name"] for resource in resources}
     to_store: list[Saga] = []
     for saga in sagas:
         is_stored = (saga.name, saga.version) in stored
@@ -105,7 +106,8 @@ async def _compare(link: Link, saga: Saga, changes: Mapping[str, Any]) -> None:
 
 async def _is_for_development(link: Link) -> bool:
     try:
-        return bool((await link.json("GET", "/v1/login")).get("dev"))
+        identity: wire.Identity = await link.json("GET", "/v1/login")
+        return bool(identity.get("dev"))
     except (ProblemError, NotHandfast):
         return False
 
@@ -141,8 +143,10 @@ async def _store(link: Link, saga: Saga) -> None:
         )
 
 
-async def _stored(link: Link, name: str, version: int) -> Any:
-    saga = await link.json("GET", f"/v1/sagas/{escape(name)}", query={"version": version})
+async def _stored(link: Link, name: str, version: int) -> wire.SagaDefinition:
+    saga: wire.Saga = await link.json(
+        "GET", f"/v1/sagas/{escape(name)}", query={"version": version}
+    )
     return saga["definition"]
 
 
@@ -150,14 +154,16 @@ async def _open_runs(link: Link, name: str, version: int, own: Sequence[Saga]) -
     """The open runs of a version, if it has functions where this process serves."""
     gids: list[str] = []
     query = {"saga": f"{name}@{version}", "state": "open", "limit": _GIDS_MAX}
-    page: dict[str, Any] = {"next": None}
-    while not gids and "next" in page:
-        page = present(
-            **await link.json("GET", "/v1/transactions", query={**query, "after": page["next"]})
+    after: str | None = None
+    while not gids:
+        page: wire.TransactionPage = await link.json(
+            "GET", "/v1/transactions", query={**query, "after": after}
         )
         gids = [run["gid"] for run in page["transactions"]]
         if page.get("unchecked"):
             _log.warning("runs of `%s` may be open at a node that is away", query["saga"])
+        if (after := page.get("next")) is None:
+            break
     if not gids:
         return None
     try:
@@ -169,7 +175,7 @@ async def _open_runs(link: Link, name: str, version: int, own: Sequence[Saga]) -
     return OpenRuns(name, version, steps, gids) if steps else None
 
 
-def _route(branch: Mapping[str, Any]) -> tuple[str, str]:
+def _route(branch: wire.Branch) -> tuple[str, str]:
     do = branch.get("do", "")
     call = do if isinstance(do, str) else do.get("call", "")
     return branch.get("resource", ""), call.rpartition("/")[0]

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Mapping
-from typing import Any
+from typing import Any, cast
 
-from .._call import Call, Fence, _keep_ms, pairs
+from .. import wire
+from .._call import Call, Fence, Kind, _keep_ms, pairs
 from .._sagas.functions import Function
 from ..cancellation import Cancellation, Reason
 from .results import Result, failed, from_application
@@ -19,7 +19,7 @@ _log = logging.getLogger("handfast")
 class Attempt:
     """`fields` are those of the call in the node's response to the poll of `polled_at`."""
 
-    def __init__(self, fields: Mapping[str, Any], polled_at: float) -> None:
+    def __init__(self, fields: wire.WorkerCall, polled_at: float) -> None:
         self.fields = fields
         self.lease: str = fields["lease"]
         self.saga = f"{fields['saga']}@{fields['version']}"
@@ -46,7 +46,7 @@ class Attempt:
         return Call(
             fields["gid"],
             fields["branch"],
-            fields["verb"],
+            cast(Kind, fields["verb"]),
             fields["attempt"],
             fence=Fence.from_header(fence) if fence else None,
             body=fields["body"].encode(),

@@ -6,6 +6,7 @@ import contextlib
 import logging
 from collections.abc import Callable, Sequence
 
+from .. import wire
 from .._io import Backoff
 from .._link.node_calls import Link
 from ..errors import HandfastError, Unknown
@@ -36,7 +37,7 @@ async def _unfinished(link: Link, sagas: Sequence[Saga]) -> set[str]:
     gids = set[str]()
     for saga in sagas:
         query = {**_QUERY, "saga": str(saga)}
-        page = await link.json(
+        page: wire.TransactionPage = await link.json(
             "GET", "/v1/transactions", query=query, patience=0, attempt=_RESPONSE_SECONDS
         )
         gids |= {run["gid"] for run in page["transactions"] if not run.get("stuck")}

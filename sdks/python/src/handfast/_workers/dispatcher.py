@@ -15,9 +15,9 @@ import math
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Sequence
 
+from .. import wire
 from .._io import Backoff, block
 from .._link.lease_renewal import may_pass
 from .._link.node_calls import Link
@@ -168,7 +168,7 @@ class Dispatcher:
         held = [*self._running.values(), *self._unreported.values()]
         return [one.lease for one in held if not one.is_lost]
 
-    def _accept(self, response: Mapping[str, Any], polled_at: float) -> None:
+    def _accept(self, response: wire.WorkerOrders, polled_at: float) -> None:
         attempts = [Attempt(call, polled_at) for call in response.get("calls", ())]
         with self._lock:
             leases = self._leases() + [one.lease for one in attempts]
@@ -219,7 +219,7 @@ class Dispatcher:
                 self._has_alarm.notify()
         self._executor.start(attempt)
 
-    def _cancel_attempts(self, stops: Sequence[Mapping[str, Any]]) -> None:
+    def _cancel_attempts(self, stops: Sequence[wire.WorkerStop]) -> None:
         with self._lock:
             for stop in stops:
                 is_lost = stop["reason"] == "lost"

@@ -16,6 +16,7 @@ from typing import Any
 
 import httpx
 
+from .. import wire
 from .._io import Fault, block
 from .._link.node_calls import Link, escape
 from ..errors import BadRequest, HandfastError, NotFound, NotHandfast, Unknown
@@ -54,7 +55,9 @@ class Polls:
         """Raises unless the node lets this worker take calls."""
         body = self._body({"running": [], "take": 0, "wait_ms": 0, **_by_step(step_limits)})
         try:
-            response = block(self._link.json("POST", self._path, body, reads=True))
+            response: wire.WorkerOrders = block(
+                self._link.json("POST", self._path, body, reads=True)
+            )
         except BadRequest as error:
             if not step_limits:
                 raise
@@ -74,7 +77,7 @@ class Polls:
 
     def take(
         self, running: list[str], count: int, by_step: dict[str, int], *, is_stopping: bool
-    ) -> Any:
+    ) -> wire.WorkerOrders | None:
         """Renews the leases, and waits for calls or for news of the leases."""
         wait_ms = self.lease_ms // 4
         fields = {"running": running, "take": count, "wait_ms": wait_ms, "stopping": is_stopping}
@@ -112,7 +115,9 @@ class Polls:
             "body": {**identity, "take": 0, "wait_ms": 0, "stopping": is_stopping},
         }
 
-    def report(self, results: list[dict[str, Any]], *, is_stopping: bool) -> Any:
+    def report(
+        self, results: list[dict[str, Any]], *, is_stopping: bool
+    ) -> wire.WorkerOrders | None:
         fields = {"results": results, "take": 0, "wait_ms": 0, "stopping": is_stopping}
         if not any("function" in result for result in results):
             return self._send(fields)
@@ -134,13 +139,13 @@ class Polls:
         silent = 0 if self._renewed_at is None else time.monotonic() - self._renewed_at
         return {**self._identity, **fields, "silent_ms": round(silent * 1000)}
 
-    def _send(self, fields: dict[str, Any]) -> Any:
+    def _send(self, fields: dict[str, Any]) -> wire.WorkerOrders | None:
         within = fields["wait_ms"] / 1000 + max(self.lease_ms / 2000, _RESPONSE_SECONDS_MIN)
         options: dict[str, Any] = {"patience": 0, "attempt": within, "reads": True, "lean": True}
         # `silent_ms` grows while an address is silent, so each attempt gets a new body.
         call = block(self._link.call("POST", self._path, lambda: self._body(fields), **options))
         try:
-            response = self._link.parsed(call)
+            response: wire.WorkerOrders = self._link.parsed(call)
             if not (isinstance(response, dict) and "lease_ms" in response):
                 raise NotHandfast("the response is not that of a Handfast node")
         except (HandfastError, Unknown) as error:

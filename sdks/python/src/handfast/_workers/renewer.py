@@ -12,6 +12,8 @@ import sys
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from .. import wire
+
 _log = logging.getLogger("handfast")
 
 _SCRIPT = Path(__file__).with_name("renewer_main.py")
@@ -22,7 +24,7 @@ class Renewed(NamedTuple):
 
     sent_at: float
     polled_at: float
-    stops: list[dict[str, Any]]
+    stops: list[wire.WorkerStop]
 
 
 class Renewer:

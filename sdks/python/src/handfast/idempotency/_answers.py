@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Mapping
 from email.utils import formatdate
 from typing import Any, Literal
 from urllib.parse import urlsplit
 
-from .. import json
+from .. import json, wire
 from .._http import Request, Response, problem
 from ._rule import Rule, segments
 
@@ -93,7 +92,7 @@ def _is_respelt(request: Request, head: Response) -> bool:
     return (segments(to.path.lower()), to.query) == (segments(request.path.lower()), request.query)
 
 
-def stored(rule: Rule, head: Response, body: bytes | None) -> dict[str, Any]:
+def stored(rule: Rule, head: Response, body: bytes | None) -> wire.StoredResponse:
     """A response for the node; without `body` if that is too large."""
     values: dict[str, list[str]] = {}
     for name, value in head.headers:
@@ -106,7 +105,7 @@ def stored(rule: Rule, head: Response, body: bytes | None) -> dict[str, Any]:
         if not (name in left_out or _OF_CONNECTION.fullmatch(name) or _SECRET.fullmatch(name))
         and (text := _text(", ".join(each).encode("latin-1", "replace"))) is not None
     }
-    response = {"status": head.status, "headers": headers}
+    response: wire.StoredResponse = {"status": head.status, "headers": headers}
     if body is None:
         return {**response, "omitted": True}
     if (text := _text(body)) is not None:
@@ -121,7 +120,7 @@ def _text(data: bytes) -> str | None:
         return None
 
 
-def replayed(rule: Rule, replay: Mapping[str, Any]) -> Response:
+def replayed(rule: Rule, replay: wire.KeyReplay) -> Response:
     kept = replay["response"]
     if kept.get("omitted"):
         detail = f"The request has run, with status {kept['status']}. Its answer was too large."

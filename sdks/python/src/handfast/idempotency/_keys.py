@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.parse import unquote
 
+from .. import wire
 from .._call import BadCall, idempotency_key
 from .._http import Request, Response
 from .._io import Backoff
@@ -172,7 +173,8 @@ class Keys:
             run = await self._ask(key, again)
             if run["state"] == "running":
                 path = f"/v1/keys/{escape(run['scope'])}/{escape(key)}:complete"
-                await self._link.json("POST", path, {"owner": run["owner"], "end": "retry"})
+                end: wire.CompleteKey = {"owner": run["owner"], "end": "retry"}
+                await self._link.json("POST", path, end)
         except (HandfastError, Unknown) as error:
             return isinstance(error, BadRequest) or not may_pass(error)
         return True

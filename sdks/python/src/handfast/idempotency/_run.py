@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from decimal import Decimal
 from typing import Any
 
-from .. import json
+from .. import json, wire
 from .._db.connection import blocking, resolved
 from .._http import Request, Response
 from .._io import Backoff, block
@@ -71,12 +71,12 @@ class Run:
     """Set it to say how the request ended, if its status does not."""
 
     def __init__(
-        self, link: Link, rule: Rule, request: Request, key: str, grant: Mapping[str, Any]
+        self, link: Link, rule: Rule, request: Request, key: str, grant: wire.KeyRun
     ) -> None:
         self._link, self._rule, self._request, self._key = link, rule, request, key
         self._scope: str = grant["scope"]
         self._path = f"/v1/keys/{escape(self._scope)}/{escape(key)}"
-        self._owner = {"owner": grant["owner"]}
+        self._owner: wire.RenewKey = {"owner": grant["owner"]}
         self._points = {point["name"]: point.get("data") for point in grant.get("points", [])}
         self._steps: set[str] = set()
         self._lease_ms: int = grant["lease_ms"]
@@ -106,7 +106,7 @@ class Run:
             raise ValueError(f"there is already a step `{name}`: give each its own name")
         if name in self._points:
             self._steps.add(name)
-            data = self._points[name]
+            data: Any = self._points[name]
             return json.loads(data[AS_TEXT]) if _is_text(data) else data
         if self._renewal.is_refused:
             raise StepNotRecorded(f"another run has taken over before the step `{name}`")
@@ -117,7 +117,10 @@ class Run:
             self._steps.discard(name)
             raise
         _check_result(name, result)
-        body = {**self._owner, "point": {"name": name, "data": _recorded(result)}}
+        body: wire.CheckpointKey = {
+            "owner": self._owner["owner"],
+            "point": {"name": name, "data": _recorded(result)},
+        }
         try:
             await self._link.json(
                 "POST", f"{self._path}:checkpoint", body, patience=self._lease_ms / 1000
@@ -152,7 +155,7 @@ class Run:
         await self._finish("retry" if self.end == "retry" else "unknown", None)
         return refusal(self._rule, "key_unknown", "The request broke off while it was running.")
 
-    async def _finish(self, end: End, response: Mapping[str, Any] | None) -> str:
+    async def _finish(self, end: End, response: wire.StoredResponse | None) -> str:
         body = present(**self._owner, end=end, response=response)
         return await self._link.io.shielded(self._report(body))
 

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import httpx
 
+from .. import wire
 from .._io import block
 from .._link.node_calls import millis
 from ..client import Handfast
@@ -117,7 +118,9 @@ class Node:
         """Skips `by` seconds, and returns the node's time once the due timers have been taken."""
         body = {"by_ms": millis(by.total_seconds() if isinstance(by, timedelta) else by)}
         with Handfast(self.url, token=token, timeout=self._timeout) as hf:
-            clock = block(hf._link.json("POST", "/v1/clock:advance", body, once=True))
+            clock: wire.ClockTime = block(
+                hf._link.json("POST", "/v1/clock:advance", body, once=True)
+            )
         return datetime.fromtimestamp(clock["now_ms"] / 1000, timezone.utc)
 
     def log(self) -> str:

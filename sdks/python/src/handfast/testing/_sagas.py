@@ -162,7 +162,9 @@ class SagaTest:
 
     def _only_waits(self, gid: str) -> bool:
         query = {"prefix": gid, "waiting": "true", "limit": 500}
-        page = finish(self.hf._link.json("GET", "/v1/transactions", query=query))
+        page: wire.TransactionPage = finish(
+            self.hf._link.json("GET", "/v1/transactions", query=query)
+        )
         return any(run["gid"] == gid for run in page["transactions"])
 
     def advance(self, by: float | timedelta | str) -> None:
