@@ -16,6 +16,8 @@ OWN_BODIES = (
     "RenewedLeases",
     "Snapshot",
 )
+# To `cargo xtask released`, a base class is a part of the API even if it is private.
+RELEASED_BASES = {"FlowRunSummary": "_RunHead"}
 SCALARS = {"string": "str", "integer": "int", "number": "float", "boolean": "bool", None: "Any"}
 
 # Python 3.10 lacks `NotRequired`, so required and optional fields need a class each.
@@ -79,11 +81,12 @@ def declarations(name: str) -> list[str]:
             keywords[field] = annotation(field_schema)
         else:
             optional[field] = annotation(field_schema)
-    if not (optional or keywords):
+    if not (optional or keywords or name in RELEASED_BASES):
         return [required_class(name, required)]
     bases = {}
     if required:
-        bases[f"_{name}"] = required_class(f"_{name}", required)
+        base = RELEASED_BASES.get(name, f"_{name}")
+        bases[base] = required_class(base, required)
     if keywords:
         bases[f"_{name}Keywords"] = class_call(f"_{name}Keywords", keywords, ", total=False")
     arguments = [*(bases or ["TypedDict"]), "total=False"]

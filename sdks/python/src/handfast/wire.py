@@ -764,13 +764,17 @@ class FlowExpected(TypedDict):
     overdue: bool
 
 
-class FlowRunSummary(TypedDict):
+class _RunHead(TypedDict):
     correlationid: str
     flow: str
     missing: list[str]
     started_at_ms: int
     state: FlowState
     updated_at_ms: int
+
+
+class FlowRunSummary(_RunHead, total=False):
+    pass
 
 
 class GroupRetry(TypedDict, total=False):
