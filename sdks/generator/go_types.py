@@ -33,6 +33,14 @@ FIELD_TYPES = {
     "UnguardedSession": {"bound": "BoundSession"},
 }
 
+# Fields are written in the document's order, but after these, which keep their released order.
+FIRST_FIELDS = {
+    # Services send it to their own clients.
+    "Problem": ("type", "status", "code", "title", "detail", "cure", "retryable", "prefixes"),
+    # A released test compares its text.
+    "WorkerResult": ("lease", "outcome", "body", "needs_undo"),
+}
+
 # The SDK also holds these as maps, so their keys get constants.
 MAPS = (
     "AppendEvents",
@@ -107,7 +115,8 @@ def aligned(rows: list[tuple[str, ...]]) -> str:
 
 
 def struct(name: str) -> str:
-    fields = aligned([struct_field(name, field) for field in SCHEMAS[name]["properties"]])
+    order = dict.fromkeys([*FIRST_FIELDS.get(name, ()), *SCHEMAS[name]["properties"]])
+    fields = aligned([struct_field(name, field) for field in order])
     return f"type {name} struct {{\n{fields}}}\n"
 
 
@@ -118,7 +127,7 @@ def key_constants(name: str) -> str:
 
 
 def files() -> dict[str, str]:
-    for name, fields in [*ALWAYS_SENT.items(), *FIELD_TYPES.items()]:
+    for name, fields in [*ALWAYS_SENT.items(), *FIELD_TYPES.items(), *FIRST_FIELDS.items()]:
         if unknown := set(fields) - set(SCHEMAS[name]["properties"]):
             raise ValueError(f"{name} has no field {unknown.pop()}: remove it from {__file__}")
     structs = [struct(name) for name in sorted(with_dependencies(BODIES)) if is_struct(name)]

@@ -449,20 +449,20 @@ type Poll struct {
 }
 
 type Problem struct {
-	Branch       string        `json:"branch,omitzero"`
+	Type         string        `json:"type"`
+	Status       int           `json:"status"`
 	Code         string        `json:"code"`
-	Cure         string        `json:"cure,omitzero"`
+	Title        string        `json:"title"`
 	Detail       string        `json:"detail"`
+	Cure         string        `json:"cure,omitzero"`
+	Retryable    bool          `json:"retryable,omitzero"`
+	Prefixes     []string      `json:"prefixes,omitempty"`
+	Branch       string        `json:"branch,omitzero"`
 	Differs      []string      `json:"differs,omitempty"`
 	FailedChecks []FailedCheck `json:"failed_checks,omitempty"`
 	FieldErrors  []FieldError  `json:"field_errors,omitempty"`
 	Lock         *LockHeld     `json:"lock,omitzero"`
-	Prefixes     []string      `json:"prefixes,omitempty"`
-	Retryable    bool          `json:"retryable,omitzero"`
-	Status       int           `json:"status"`
-	Title        string        `json:"title"`
 	Transaction  *Transaction  `json:"transaction,omitzero"`
-	Type         string        `json:"type"`
 }
 
 type ProjectionProgress struct {
@@ -901,12 +901,12 @@ type WorkerPoll struct {
 }
 
 type WorkerResult struct {
+	Lease     string           `json:"lease"`
+	Outcome   string           `json:"outcome"`
 	Body      string           `json:"body,omitzero"`
+	NeedsUndo bool             `json:"needs_undo,omitzero"`
 	Exception *WorkerException `json:"exception,omitzero"`
 	Function  string           `json:"function,omitzero"`
-	Lease     string           `json:"lease"`
-	NeedsUndo bool             `json:"needs_undo,omitzero"`
-	Outcome   string           `json:"outcome"`
 }
 
 type WorkerStop struct {
