@@ -19,6 +19,7 @@ mod protocols;
 mod publishing;
 mod rerun;
 pub(super) mod start_checks;
+mod throttles;
 mod verdicts;
 mod views;
 mod waits;
@@ -38,12 +39,13 @@ use tokio::sync::Semaphore;
 
 use self::{
     backlog::TargetQueues, call_queue::CallQueue, lanes::Lanes, moving::MovingBlocks,
-    ordered::OrderedQueues,
+    ordered::OrderedQueues, throttles::Throttles,
 };
 pub(crate) use self::{
     branches::within,
     lanes::WakeLanes,
     protocols::{PeerMessages, Protocols, Shard},
+    throttles::BorrowSlots,
 };
 use super::{
     isolation::Isolation,
@@ -63,6 +65,7 @@ pub(crate) struct Execution {
     isolation: Arc<Isolation>,
     protocols: Protocols,
     by_resource: VersionedTable<BTreeMap<String, Arc<ResourceQueues>>>,
+    throttles: Throttles,
     /// How many calls of one queue may wait in memory.
     window: usize,
     /// How many targets have sleeping calls.
@@ -102,6 +105,7 @@ impl Execution {
             isolation: Arc::clone(isolation),
             protocols,
             by_resource: VersionedTable::new(BTreeMap::new()),
+            throttles: Throttles::new(members),
             window: runs.table().backlog_min().clamp(1, backlog::WINDOW_MAX),
             backlog_count: AtomicUsize::new(0),
             lanes: members.map(|_| Arc::default()),

@@ -48,6 +48,15 @@ impl Coordinator {
     }
 }
 
+/// For the stored sagas.
+impl Coordinator {
+    /// Replaces the suspensions and the limits of steps.
+    #[doc(hidden)]
+    pub fn set_call_rules(&self, rules: crate::CallRules) {
+        self.0.execution().set_call_rules(rules);
+    }
+}
+
 /// For the overview, and the counts of sagas.
 impl Coordinator {
     #[doc(hidden)]

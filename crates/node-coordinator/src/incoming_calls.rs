@@ -16,7 +16,7 @@ use super::{
         ChangeTransaction, ExchangeWithWorker, ListWorkers, ReadSnapshot, ShowTransaction, Survey,
         WaitForWorker,
     },
-    execution::{PeerMessages, WakeLanes},
+    execution::{BorrowSlots, PeerMessages, WakeLanes},
     isolation::{AskLocks, CutStep, GiveWay, KeepLocks, PollLocks, ReportWaits},
     leases::{AskLease, CheckLeased, RecordLeased},
     recovery::{Differences, EndedBranches, Inquire, ListOpenRuns, ListResources, ServerChanged},
@@ -32,6 +32,7 @@ impl Transactions {
         let recovery = parts.recovery();
         match name {
             ReadSnapshot::NAME => serve(body, |it| self.unscoped().read_for_share(it)).await,
+            BorrowSlots::NAME => serve(body, |it| parts.lend_slots(it)).await,
             AskLocks::NAME => serve(body, |it| isolation.grant_locks(it)).await,
             KeepLocks::NAME => serve(body, |it| isolation.keep_locks(it)).await,
             ReportWaits::NAME => serve(body, |it: ReportWaits| it.at(isolation)).await,

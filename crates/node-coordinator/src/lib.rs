@@ -39,7 +39,9 @@ pub(crate) use self::model::view::details::brief_failures;
 pub use self::{
     api::{bulk::BulkOperation, scoped::ScopedApi},
     model::{
-        CallKind, Filling, NewOutput, Received, SERVICE_REFUSED, command_input, fault,
+        CallKind, Filling, NewOutput, Received, SERVICE_REFUSED,
+        call_rules::{CallLimit, CallRules, SagaStep},
+        command_input, fault,
         functions::{quote_without_stack, runs_function},
         known_from, messages_of, next_try, other_values, reply_input, require_marks,
         start_deliveries, unfilled, verdict,
@@ -83,14 +85,24 @@ impl Coordinator {
     /// # Errors
     /// It did not start; nothing has happened.
     pub fn open(context: &Context, settings: CoordinatorSettings) -> Result<Self, StartError> {
+        Self::open_throttled(context, settings, CallRules::default())
+    }
+
+    /// As [`Coordinator::open`]. The calls that recovery repeats obey these rules already.
+    #[doc(hidden)]
+    pub fn open_throttled(
+        context: &Context,
+        settings: CoordinatorSettings,
+        rules: CallRules,
+    ) -> Result<Self, StartError> {
         let CoordinatorSettings { config, locks, events, participants } = settings;
-        Lifecycle::open(context, config, Some((locks, events)), participants).map(Self)
+        Lifecycle::open(context, config, Some((locks, events)), participants, rules).map(Self)
     }
 
     /// As [`Coordinator::open`], for a share. It begins without blocks.
     #[doc(hidden)]
     pub fn open_share(context: &Context, config: &Config) -> Result<Self, StartError> {
-        Lifecycle::open(context, config, None, Vec::new()).map(Self)
+        Lifecycle::open(context, config, None, Vec::new(), CallRules::default()).map(Self)
     }
 
     /// As [`Coordinator::open`], on a log that the caller has opened. [`Coordinator::stop`] then

@@ -4,6 +4,7 @@
 //! dry runs and `saga test` can use the same code as a real run.
 
 mod attempts;
+pub mod call_rules;
 pub mod checks;
 mod conditions;
 mod convert;

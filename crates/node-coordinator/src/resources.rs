@@ -6,6 +6,7 @@
 
 pub(super) mod brokers;
 mod event_store;
+pub(super) mod limiter;
 mod own_commits;
 mod pace;
 mod resource;
@@ -22,6 +23,7 @@ use handfast_participants::{Claimant, Participant, ServiceSettings, Settings};
 use handfast_saga::{SAGAS, START};
 
 use self::pace::Pace;
+pub(crate) use self::resource::limits::count_shares;
 pub(crate) use self::resource::{MessageReceiver, ProtocolSupport, Resource, TimedCall};
 use self::{saga_starter::Starts, workers::Workers};
 use super::{

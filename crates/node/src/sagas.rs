@@ -16,6 +16,7 @@ pub mod saga_test;
 mod scoped;
 mod start;
 mod store;
+mod suspensions;
 mod window;
 mod withdraw;
 
@@ -31,6 +32,7 @@ use handfast_node_base::{
 };
 use handfast_node_coordinator::{Rejected, Transactions};
 use handfast_runtime::now_ms;
+use handfast_saga::limits;
 use handfast_wire as wire;
 
 pub(crate) use self::restart::{BeginTry, MarkRestarted, RestartRun};
@@ -38,7 +40,7 @@ pub(crate) use self::restart::{BeginTry, MarkRestarted, RestartRun};
 pub use self::start::Start;
 use self::store::StoredVersion;
 pub(crate) use self::{
-    copies::SagasChanged,
+    copies::{ObeysCallRules, SagasChanged},
     counts::CountRuns,
     messages::Caused,
     start::{Origin, RunSaga, StartRun},
@@ -94,7 +96,7 @@ impl Definitions {
     }
 
     /// Checks and stores a version of the saga `name`. If the same definition is stored already,
-    /// that only ends a withdrawal.
+    /// that only changes its limits, and ends a withdrawal.
     ///
     /// # Errors
     /// It is not stored. After `not_written` or `bug_here`, it may be.
@@ -110,11 +112,15 @@ impl Definitions {
             return Err(Problem::new(&codes::BAD_SAGA, detail));
         }
         self.check_store(&definition)?;
+        let mut steps = definition.defaults.iter().flat_map(|defaults| defaults.steps.values());
+        if steps.any(|options| options.limit.is_some()) {
+            self.check_shares_obey_rules().await?;
+        }
         let this = self.clone();
         let kept = self.aside(move || this.keep(definition), "whether it is kept is not known");
         let kept = self.ownership().unless_down(kept).await.ok_or(NotAsked::Unknown)?;
         let (kept, is_replacement) = kept??;
-        let mut saga = kept.saga.clone();
+        let mut saga = self.sagas.with_limits(&kept);
         messages::name_destinations(self.transactions.coordinator(), &saga.definition);
         self.until_seen().await;
         if is_replacement {
@@ -133,8 +139,10 @@ impl Definitions {
         };
         // A version that was accepted under other limits can be sent again like any other.
         let there = self.sagas.version(&definition.name, Some(definition.version));
-        if let Some(there) = there.as_ref().filter(|there| there.saga.definition == definition) {
-            return Ok((store(there.saga.clone())?, false));
+        if let Some(there) =
+            there.as_ref().filter(|it| self.sagas.with_limits(it).definition == definition)
+        {
+            return Ok((store(self.sagas.with_limits(there))?, false));
         }
         lint::check_size(&definition)?;
         // These are all errors, or all warnings.
@@ -151,8 +159,11 @@ impl Definitions {
         let resources = self.transactions.coordinator().local_resources();
         let limit_ms = |name: &str| resources.iter().find(|it| it.name == name)?.call_timeout_ms;
         findings.extend(handfast_saga::call_limits(&definition, limit_ms));
+        let mut version = definition.clone();
+        limits::take(&mut version);
+        let there = there.filter(|it| !limits::is_same_version(&it.saga.definition, &version));
         if let Some(there) = there.as_ref().filter(|_| !self.allows_replacing()) {
-            return Err(compare::version_taken(&definition, &there.saga.definition));
+            return Err(compare::version_taken(&version, &there.saga.definition));
         }
         let was_deleted = self.sagas.highest_deleted(&name) >= Some(definition.version);
         let kept = store(wire::StoredDefinition::new(definition, findings, now_ms()))?;
@@ -180,7 +191,7 @@ impl Definitions {
     ) -> Result<wire::StoredDefinition, Problem> {
         self.refresh().await?;
         self.ownership().check_confirmed().await?;
-        Ok(self.find(name, version)?.saga.clone())
+        Ok(self.sagas.with_limits(&*self.find(name, version)?))
     }
 
     /// How many runs are at each branch of a saga, and where the last ones failed.

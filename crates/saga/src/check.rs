@@ -31,6 +31,7 @@ pub fn validate(definition: &Definition) -> Vec<SagaFinding> {
     };
     let mut errors = head(definition);
     errors.extend(crate::labels::errors(labels));
+    errors.extend(crate::limits::errors(&definition.branches, defaults));
     let schema = definition.input.as_ref();
     errors.extend(definition.branches.iter().filter_map(name_of_branch));
     errors.extend(definition.branches.iter().filter_map(|branch| {

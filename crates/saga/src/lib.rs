@@ -24,6 +24,8 @@ mod headers;
 pub mod items;
 #[doc(hidden)]
 pub mod labels;
+#[doc(hidden)]
+pub mod limits;
 mod lint;
 #[doc(hidden)]
 pub mod long_texts;

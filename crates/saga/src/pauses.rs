@@ -1,7 +1,7 @@
 //! The steps that wait for an operator when they have used up their retries.
 
 use handfast_wire::{
-    Branch, BranchKind, Defaults, Definition, FindingLevel, OnExhausted, SagaFinding,
+    Branch, BranchKind, Defaults, Definition, FindingLevel, OnExhausted, SagaFinding, StepOptions,
 };
 
 use crate::{
@@ -46,7 +46,7 @@ pub(crate) fn errors(
     defaults: Option<&Defaults>,
     order: &Order,
 ) -> Vec<SagaFinding> {
-    let error_in = |name: &String| {
+    let error_in = |(name, options): (&String, &StepOptions)| {
         let Some(at) = branches.iter().position(|branch| branch.name == *name) else {
             let why = format!(
                 "`defaults.steps` has {:?}, but no branch has that name: correct or remove it",
@@ -55,6 +55,7 @@ pub(crate) fn errors(
             return Some(finding(FindingLevel::Error, "unknown_name", None, why));
         };
         let why = match prepared_before(branches, order, at) {
+            _ if options.on_exhausted.is_none() && options.limit.is_some() => return None,
             _ if !is_called_step(&branches[at]) => {
                 "only a step with `do` can have `on_exhausted`: remove it".to_owned()
             }
@@ -68,5 +69,5 @@ pub(crate) fn errors(
         };
         Some(finding(FindingLevel::Error, "bad_branch", Some(name.as_str()), why))
     };
-    defaults.into_iter().flat_map(|it| it.steps.keys()).filter_map(error_in).collect()
+    defaults.into_iter().flat_map(|it| &it.steps).filter_map(error_in).collect()
 }

@@ -30,6 +30,7 @@ pub(crate) mod session_leases;
 pub(crate) mod sign_on;
 mod snapshots;
 mod subjects;
+mod suspensions;
 pub(crate) mod system;
 mod transactions;
 mod workers;
@@ -81,6 +82,7 @@ const ALL: &[Feature] = &features![
     session_leases,
     cuts,
     sagas,
+    suspensions,
     workers,
     locks,
     keys,

@@ -1,9 +1,11 @@
 //! Sagas: kept durably, never changed, and run.
 
+pub mod limits;
 mod marks;
 mod outages;
 mod restarts;
 mod runs;
+pub mod suspensions;
 mod unknown_fields;
 mod withdrawals;
 
@@ -27,7 +29,7 @@ fn order(version: u32) -> Json {
             "do": "POST /book/{{input.room}}", "undo": "DELETE /book/{{input.room}}" }] })
 }
 
-async fn apply(world: &World, definition: &Json) -> Answer {
+pub async fn apply(world: &World, definition: &Json) -> Answer {
     let path = format!("/v1/sagas/{}", definition["name"].as_str().unwrap());
     let request = Request::put(path).header("content-type", "application/json");
     world.send(request.body(Body::from(definition.to_string())).unwrap()).await

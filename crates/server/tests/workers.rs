@@ -5,6 +5,7 @@ mod leases;
 mod locks;
 mod refusals;
 mod sick;
+mod throttles;
 
 use std::time::Duration;
 

@@ -89,8 +89,8 @@ pub struct Defaults {
     /// When a committed run releases its `locks`; `at_end` if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release_locks: Option<ReleaseLocks>,
-    /// The exceptions for single steps, by their names. An `on_exhausted` that is written in a
-    /// step is stored here.
+    /// The exceptions for single steps, by their names. An `on_exhausted` or a `limit` that is
+    /// written in a step is returned here.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub steps: BTreeMap<String, StepOptions>,
     /// Backs `SagaDefinition::labels`, a released method of a struct that can get no field. It is
@@ -108,6 +108,10 @@ pub struct StepOptions {
     /// What happens when this step has used up its retries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_exhausted: Option<OnExhausted>,
+    /// How many of this step's calls may be made. It is no part of the version, so it can change
+    /// without a new one. The highest version that has the step decides for all versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<crate::StepLimit>,
 }
 
 /// What happens when a step has used up its retries.

@@ -395,6 +395,11 @@ export type Branch = {
   keys?: Array<ShardOp>;
   /** What the branch does before and after the decision; `prepare` if absent. */
   kind?: WrittenKind;
+  /**
+   * How many of the step's calls may be made. Only in a saga's definition, which returns
+   * it in `defaults.steps`.
+   */
+  limit?: StepLimit;
   /** `lock_timeout_ms` with a unit, such as `5s`, or a template over the input. */
   lock_timeout?: string;
   /** The time limit for each lock; the resource's setting if absent. */
@@ -1039,8 +1044,8 @@ export type Defaults = {
   /** For every step, reservation and delivery. */
   retry?: Retry;
   /**
-   * The exceptions for single steps, by their names. An `on_exhausted` that is written in a
-   * step is stored here.
+   * The exceptions for single steps, by their names. An `on_exhausted` or a `limit` that is
+   * written in a step is returned here.
    */
   steps?: Record<string, StepOptions>;
   /** For every undo, confirm and cancel. */
@@ -2184,6 +2189,8 @@ export type Overview = {
 
 /** The state of a node at a glance, with its workers. */
 export type OverviewWithWorkers = (Overview) & ({
+  /** The suspended sagas, steps and resources, the oldest first. They do not change the verdict. */
+  suspensions?: Array<Suspension>;
   /**
    * The workers and calls of each version of a saga that has any, the longest wait first. At
    * most 100.
@@ -3263,8 +3270,24 @@ export type StepFailure = {
   worker?: string;
 };
 
+/**
+ * How many calls of a step's action may be made, over all runs, versions, workers and nodes. A call
+ * that waits for the limit uses no attempts and no time. Undos are not limited.
+ */
+export type StepLimit = {
+  /** The most calls at once, from 1 to 10000. If absent, any number. */
+  concurrency?: number;
+  /** The most calls in a time, such as `5/s`, `100/m` or `10/30s`. If absent, any number. */
+  rate?: string;
+};
+
 /** The options in which one step differs from its saga's defaults. */
 export type StepOptions = {
+  /**
+   * How many of this step's calls may be made. It is no part of the version, so it can change
+   * without a new one. The highest version that has the step decides for all versions.
+   */
+  limit?: StepLimit;
   /** What happens when this step has used up its retries. */
   on_exhausted?: OnExhausted;
 };
@@ -3422,6 +3445,32 @@ export type SubscriptionLag = {
   lag?: number;
   /** Its name, which is also that of its group. */
   name: string;
+};
+
+/** A saga, a step or a resource whose calls wait until an operator resumes it. */
+export type Suspension = {
+  /** The operator's reason. */
+  reason?: string;
+  /** The suspended resource; absent if a saga is suspended. */
+  resource?: string;
+  /** The suspended saga; absent if a resource is suspended. */
+  saga?: string;
+  /** When it was suspended, in milliseconds since 1970. */
+  since_ms: number;
+  /** The suspended step of the saga; absent if all are. */
+  step?: string;
+};
+
+/** Names the calls to suspend or to resume: those of a saga, of one of its steps, or at a resource. */
+export type SuspensionRequest = {
+  /** Why. It is shown with the suspension, and kept in the audit trail. */
+  reason?: string;
+  /** The name of the resource. */
+  resource?: string;
+  /** The name of the saga, without a version. Give this or `resource`. */
+  saga?: string;
+  /** One step, reservation or delivery of the saga. If absent, all of them. */
+  step?: string;
 };
 
 /** A request for a consistent cut, which the application reads in its own connections. */
@@ -3841,6 +3890,8 @@ export type WorkerOrders = {
   stop: Array<WorkerStop>;
   /** Whether results may have `function`. Older nodes refuse that field. */
   takes_function_names?: boolean;
+  /** Whether results may have `retry_after_ms`. Older nodes refuse that field. */
+  takes_retry_after?: boolean;
 };
 
 /** What has happened to a call in a worker. */
@@ -3911,6 +3962,12 @@ export type WorkerResult = {
   needs_undo?: boolean;
   /** What has happened. */
   outcome: WorkerOutcome;
+  /**
+   * With `failed`: the function asks to be called again after so long, which uses none of its
+   * attempts. From 100 ms to 5 min; other times count as these. Send it only while the last
+   * response had `takes_retry_after`.
+   */
+  retry_after_ms?: number;
 };
 
 /** A running function that should stop. */

@@ -76,11 +76,11 @@ impl Api {
         let changed = branch.filter(|_| changes).map(str::to_owned);
         // The machine refuses to change a step during its call. It does resolve an undo then, whose
         // call no worker may take afterwards.
-        Box::pin(self.withdraw_from_workers(gid, changed.as_deref())).await;
+        Box::pin(self.withdraw_waiting_calls(gid, changed.as_deref())).await;
         let detail = ResponseDetail::WithTimeline;
         let is_abort = command.is_abort();
         let shown = self.send_command(gid, command, (reason, by), detail, wait_ms).await;
-        Box::pin(self.withdraw_from_workers(gid, changed.as_deref())).await;
+        Box::pin(self.withdraw_waiting_calls(gid, changed.as_deref())).await;
         let shown = shown?;
         // This follows the machine's response, so it sees every restart that came before the abort.
         if is_abort && shown.saga.is_some() {

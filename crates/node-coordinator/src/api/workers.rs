@@ -91,6 +91,7 @@ impl ScopedApi<'_> {
             };
             orders.lease_ms = lease.as_millis() as u64;
             orders.takes_function_names = api.is_migrated();
+            orders.takes_retry_after = true;
             let has_orders = has_news || !orders.calls.is_empty() || !orders.send_again.is_empty();
             if has_orders || Instant::now() >= over_at || rounds.next().is_none() {
                 return Ok(orders);
@@ -247,13 +248,15 @@ impl Api {
         Ok(function.map(|function| function.saga.into()))
     }
 
-    /// Ends the calls of a branch that wait for a worker, and returns when the machine knows that.
-    pub(super) async fn withdraw_from_workers(&self, gid: &str, branch: Option<&str>) {
+    /// Ends the calls of a branch that wait for a worker, a limit or a suspension, and returns when
+    /// the machine knows that.
+    pub(super) async fn withdraw_waiting_calls(&self, gid: &str, branch: Option<&str>) {
         let Some(name) = branch else { return };
         let Ok(Some(known)) = self.runs.known(gid).await else { return };
         let Some((at, branch)) = (0..).zip(&known.branches).find(|it| it.1.name == name) else {
             return;
         };
+        self.execution.withdraw_throttled(gid, at);
         let (receipt, mut receipts) = mpsc::channel(1);
         if let Ok(workers) = self.workers(&branch.resource) {
             workers.withdraw(&gid.into(), at, Some(&receipt));

@@ -9,13 +9,16 @@ mod refusal;
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use foldhash::fast::RandomState;
 use handfast_core::{
     id::RunId,
-    plan::{Calls, Kind, Terms, Verb},
+    plan::{Calls, Kind, Plan, Terms, Verb},
     share::Blocks,
     transaction::{Index, Input, Known, QueuedFor, Timer, Transaction},
     work::Work,
@@ -66,11 +69,15 @@ type QueuesOfName = Vec<((Index, bool), Arc<TargetQueue>)>;
 
 /// The queues of one resource.
 #[derive(Default)]
-pub(super) struct TargetQueues(Mutex<HashMap<Box<str>, QueuesOfName, RandomState>>);
+pub(super) struct TargetQueues {
+    by_name: Mutex<HashMap<Box<str>, QueuesOfName, RandomState>>,
+    /// Whether a step at this service has ever had a queue. Until then, steps need not look.
+    had_steps: AtomicBool,
+}
 
 impl TargetQueues {
     fn find(&self, target: CallTarget<'_>) -> Option<Arc<TargetQueue>> {
-        let by_name = self.0.lock();
+        let by_name = self.by_name.lock();
         let mut queues = by_name.get(target.name)?.iter();
         let (_, queue) = queues.find(|(of, _)| *of == (target.branch, target.is_undo))?;
         Some(Arc::clone(queue))
@@ -83,7 +90,7 @@ impl TargetQueues {
         if let Some(queue) = self.find(target) {
             return queue;
         }
-        let mut by_name = self.0.lock();
+        let mut by_name = self.by_name.lock();
         if by_name.len() >= by_name.capacity().max(NAMES_KEPT) {
             by_name.retain(|_, queues| queues.iter().any(|(_, queue)| queue.is_in_use()));
         }
@@ -96,7 +103,7 @@ impl TargetQueues {
     /// All queues, each with the name of its target.
     fn all(&self) -> Vec<(Box<str>, Arc<TargetQueue>)> {
         let mut all = Vec::new();
-        for (name, queues) in self.0.lock().iter() {
+        for (name, queues) in self.by_name.lock().iter() {
             all.extend(queues.iter().map(|(_, queue)| (name.clone(), Arc::clone(queue))));
         }
         all
@@ -120,29 +127,49 @@ pub(crate) fn watch(execution: &Arc<Execution>, partition: &mut Partition<Transa
 }
 
 impl Execution {
-    /// The queue in which a call may sleep. A service's step has none, because its time limit runs
-    /// while it waits.
-    pub(super) fn queue_of(
+    /// Gives a call the queue in which it may sleep, if it can have one.
+    pub(super) fn choose_queue(
         &self,
         resource: &Resource,
         partition: &Partition<Transaction>,
-        request: &CallRequest,
-    ) -> Option<Arc<TargetQueue>> {
+        request: &mut CallRequest,
+    ) {
+        let queues = &self.queues(resource).targets;
+        let is_service_step = request.verb == Verb::Do && resource.workers.is_none();
+        let is_throttled = is_service_step && self.throttles.concern(request.subject(resource));
         let may_sleep = match request.verb {
-            Verb::Deliver | Verb::Undo => true,
-            Verb::Do => resource.workers.is_some(),
+            _ if is_service_step => {
+                is_throttled
+                    || resource.pace.is_limited()
+                    || queues.had_steps.load(Ordering::Relaxed)
+            }
+            Verb::Deliver | Verb::Undo | Verb::Do => true,
             Verb::Try | Verb::Confirm | Verb::Cancel | Verb::Ask => false,
         };
-        if !may_sleep || request.filling.item().is_some() {
-            return None;
-        }
-        let (saved, live) = partition.machine(&request.gid)?;
-        let known = saved.known.as_ref().filter(|known| known.run == request.run)?;
+        let Some((saved, live)) = may_sleep.then(|| partition.machine(&request.gid)).flatten()
+        else {
+            return;
+        };
+        let Some(known) = saved.known.as_ref().filter(|it| it.run == request.run) else { return };
         if request.verb == Verb::Do && (known.decision.is_some() || !known.may_sleep(live)) {
-            return None;
+            return;
         }
-        let target = CallTarget::of_run(resource, known, request.branch)?;
-        Some(self.queues(resource).targets.find_or_add(target, self.window))
+        let Some(target) = CallTarget::of_run(resource, known, request.branch) else { return };
+        // The time limit of a service's step runs while it waits, so that its caller gets an answer.
+        // That is no use if the step would only pause, or belongs to a backlog that is draining.
+        if is_service_step {
+            let pauses = |plan: &Arc<Plan>| plan.terms.pausing_steps.contains(&request.branch);
+            request.waits_without_limit = is_throttled
+                || resource.pace.is_limited() && known.plan.as_ref().is_some_and(pauses)
+                || queues.find(target).is_some_and(|queue| queue.call_count() > 0);
+            if !request.waits_without_limit {
+                return;
+            }
+            queues.had_steps.store(true, Ordering::Relaxed);
+        }
+        if request.filling.item().is_none() {
+            request.queue = Some(queues.find_or_add(target, self.window));
+        }
     }
 
     /// Returns whether a call may go on. Otherwise its machine has been told that it is queued.

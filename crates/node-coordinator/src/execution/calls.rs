@@ -1,7 +1,7 @@
 //! Makes the calls that take effect at once: the steps, undos, reservations and deliveries at
 //! services, workers and databases, and the question to a caller's service whether it has
-//! committed. `dispatch` hands each call over, and the call passes its ordered queue, its backlog
-//! and the resource's limits before it is sent. The machine waits for the result, so it gets
+//! committed. `dispatch` hands each call over, and the call passes its ordered queue, its backlog,
+//! its step's limit and the resource's limits before it is sent. The machine waits for the result, so it gets
 //! exactly one answer for each call, even if the call's task panics or is stopped.
 
 mod failures;
@@ -16,10 +16,10 @@ use std::{
 use handfast_core::{
     id::RunId,
     plan::{self, Verb},
-    transaction::{Index, Input, Known},
+    transaction::{Index, Input, Known, Transaction},
     vote::{Ack, Reply},
 };
-use handfast_node_base::template::PUBLISH;
+use handfast_node_base::{platform::partition_host::Partition, template::PUBLISH};
 use handfast_participants::{
     Branch, ServiceCall,
     service::{CallOptions, Service, ServiceResponse},
@@ -33,10 +33,11 @@ use super::{Execution, backlog::TargetQueue, call_queue::CallQueue, ordered};
 use crate::resources::brokers::ORDER_KEY;
 use crate::{
     model::{
-        CallKind, Filling, Received, fault, functions::first_line, needs_mark, reply_input,
-        unfilled,
+        CallKind, Filling, Received, call_rules::CallSubject, fault, functions::first_line,
+        needs_mark, reply_input, unfilled,
     },
-    resources::Resource,
+    resources::{Resource, limiter::LimitPermit},
+    runs::loss,
     telemetry::AttemptSpan,
 };
 
@@ -54,6 +55,8 @@ pub(crate) struct CallRequest {
     pub(crate) run: RunId,
     /// 0 if the caller's service is asked back.
     pub(crate) branch: Index,
+    /// The name of the branch.
+    pub(crate) step: String,
     pub(crate) verb: Verb,
     pub(crate) within: Duration,
     pub(crate) filling: Filling,
@@ -62,10 +65,27 @@ pub(crate) struct CallRequest {
     /// The call's right to wait in memory: first for its turn in an ordered queue, then for its
     /// target.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
+    /// What the call has of its step's limit.
+    pub(crate) limit: LimitPermit,
+    /// Whether a step's wait for its resource's rate and connections uses none of its time.
+    pub(crate) waits_without_limit: bool,
 }
 
 /// Makes a call, unless the resource is down. An ordered delivery first waits for those before it.
-pub(crate) fn call(execution: &Arc<Execution>, resource: &Arc<Resource>, request: CallRequest) {
+pub(super) fn call(
+    execution: &Arc<Execution>,
+    partition: &Partition<Transaction>,
+    resource: &str,
+    mut request: CallRequest,
+) {
+    if execution.runs.loss().holds(&request.gid, request.run) {
+        return answer_without_call(execution, request, Reply::Broken(loss::HELD.into()));
+    }
+    let Some(resource) = execution.resources.get(resource) else {
+        let why = format!("resource `{resource}` is not configured any more");
+        return answer_without_call(execution, request, Reply::Broken(why));
+    };
+    execution.choose_queue(resource, partition, &mut request);
     let key = request.lane().map(str::to_owned);
     let request = match &key {
         Some(key) => execution.enter_in_order(resource, key, request),
@@ -85,10 +105,25 @@ pub(crate) fn leave(
     if !execution.admit_call(resource, &mut request) {
         return;
     }
+    let throttles = &execution.throttles;
+    if throttles.concern(request.subject(resource)) {
+        let Some(workers) = &resource.workers else {
+            return execution.call_when_unthrottled(resource, request);
+        };
+        // In this turn, so that no call that comes later takes the slot of a running function.
+        if request.may_be_running(execution) && workers.may_attach(&request.gid) {
+            request.limit.slot = throttles.count_as_running(request.subject(resource));
+        }
+    }
+    enqueue(execution, resource, QueuedCall::new(request, Instant::now()));
+}
+
+/// Gives a call to its resource's queue, unless the resource is down.
+pub(super) fn enqueue(execution: &Arc<Execution>, resource: &Arc<Resource>, call: QueuedCall) {
     match resource.down() {
-        None => CallQueue::call(execution, resource, QueuedCall { request, since: Instant::now() }),
+        None => CallQueue::call(execution, resource, call),
         Some(fault) => {
-            let since = Instant::now();
+            let QueuedCall { request, since } = call;
             let mut asked =
                 ReplyOnce { execution, resource: Some(resource), request, since, answered: false };
             asked.answer(asked.reported(Reply::Unsent(fault), None));
@@ -96,8 +131,8 @@ pub(crate) fn leave(
     }
 }
 
-/// Answers a call as not sent, if it waits for a worker or in its ordered queue. It keeps its place
-/// in that queue.
+/// Answers a call as not sent, if it waits for a worker, a limit, a suspension, or in its ordered
+/// queue. It keeps its place in that queue.
 pub(crate) fn withdraw(execution: &Arc<Execution>, gid: &str, known: &Known, branch: Index) {
     let name = known.branches.get(usize::from(branch)).map(|branch| &branch.resource);
     let resource = name.and_then(|name| execution.resources.get(name));
@@ -105,25 +140,40 @@ pub(crate) fn withdraw(execution: &Arc<Execution>, gid: &str, known: &Known, bra
         workers.withdraw(&gid.into(), branch, None);
     }
     if let Some(request) = resource.and_then(|it| execution.withdraw_from_order(it, gid, branch)) {
-        let mut asked = ReplyOnce {
-            execution,
-            resource: None,
-            request,
-            since: Instant::now(),
-            answered: false,
-        };
-        asked.answer(Reply::Unsent("it waited for an earlier delivery".into()));
+        let reply = Reply::Unsent("it waited for an earlier delivery".into());
+        answer_without_call(execution, request, reply);
     }
+    execution.withdraw_throttled(gid, branch);
 }
 
-/// Answers a call as broken without making it. The branch then waits for an operator.
-pub(crate) fn broken(execution: &Arc<Execution>, why: String, request: CallRequest) {
+/// Answers a call without making it. After `Broken`, the branch waits for an operator.
+pub(super) fn answer_without_call(execution: &Arc<Execution>, request: CallRequest, reply: Reply) {
     let since = Instant::now();
-    let mut asked = ReplyOnce { execution, resource: None, request, since, answered: false };
-    asked.answer(Reply::Broken(why));
+    ReplyOnce { execution, resource: None, request, since, answered: false }.answer(reply);
 }
 
 impl CallRequest {
+    /// Whether it is a step's action or a try.
+    pub(super) fn is_step(&self) -> bool {
+        matches!(self.verb, Verb::Do | Verb::Try)
+    }
+
+    pub(super) fn subject<'a>(&'a self, resource: &'a Resource) -> CallSubject<'a> {
+        CallSubject {
+            saga: self.filling.saga(),
+            step: &self.step,
+            resource: &resource.name,
+            verb: self.verb,
+        }
+    }
+
+    /// Whether an earlier node may have handed this call, or the do of this undo, to a worker. A step
+    /// whose turn has come on this node cannot have been handed out by another.
+    fn may_be_running(&self, execution: &Execution) -> bool {
+        let is_new = self.verb == Verb::Do && !self.filling.is_repeated();
+        execution.runs.table().is_taken_over(self.run) && (!is_new || self.filling.item().is_some())
+    }
+
     /// The order key, if this is an ordered delivery.
     fn lane(&self) -> Option<&str> {
         let calls = self.filling.calls(self.branch).filter(|_| self.verb == Verb::Deliver)?;
@@ -347,8 +397,10 @@ impl ReplyOnce<'_> {
     }
 
     /// The queue that learns whether its target works. Workers ask for calls, and need no probes.
+    /// A service's step must use up its retries, so that its run aborts or pauses.
     fn probed_queue(&self) -> Option<&TargetQueue> {
-        let is_probed = self.resource.is_some_and(|it| it.workers.is_none());
+        let is_probed =
+            self.resource.is_some_and(|it| it.workers.is_none()) && !self.request.is_step();
         self.request.queue.as_deref().filter(|_| is_probed)
     }
 

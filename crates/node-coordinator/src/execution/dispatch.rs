@@ -138,6 +138,7 @@ impl Turn<'_> {
                 self.decided(run, Outcome::Aborted);
                 self.execution.resources.all_workers().for_each(|workers| workers.recall(&gid));
                 CallQueue::recall(self.execution, run);
+                self.execution.recall_throttled(&gid);
             }
             Effect::Close { run } => self.close(&gid, run),
             Effect::Alarm { run, branch, detail } => {
@@ -380,22 +381,21 @@ impl Turn<'_> {
         if verb == Verb::Do {
             filling.spread_retries(self.partition, &gid, branch);
         }
-        let within = Duration::from_millis(within_ms);
-        let mut request =
-            CallRequest { gid, run, branch, verb, within, filling, queue: None, permit: None };
-        match self.execution.resources.get(resource) {
-            _ if self.execution.runs.loss().holds(&request.gid, run) => {
-                calls::broken(self.execution, loss::HELD.into(), request);
-            }
-            Some(resource) => {
-                request.queue = self.execution.queue_of(resource, self.partition, &request);
-                calls::call(self.execution, resource, request);
-            }
-            None => {
-                let why = format!("resource `{resource}` is not configured any more");
-                calls::broken(self.execution, why, request);
-            }
-        }
+        let name = self.known(&gid).and_then(|known| known.branches.get(usize::from(branch)));
+        let request = CallRequest {
+            step: name.map(|branch| branch.name.clone()).unwrap_or_default(),
+            gid,
+            run,
+            branch,
+            verb,
+            within: Duration::from_millis(within_ms),
+            filling,
+            queue: None,
+            permit: None,
+            limit: Default::default(),
+            waits_without_limit: false,
+        };
+        calls::call(self.execution, self.partition, resource, request);
     }
 
     /// Checks the conditions and the time of a branch. An ordered delivery that is not delayed

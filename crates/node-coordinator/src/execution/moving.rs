@@ -128,6 +128,7 @@ impl Execution {
     pub(crate) fn drop_calls(&self, blocks: Blocks) {
         self.lanes.iter().for_each(|lanes| lanes.dropped(blocks));
         self.drop_sleepers(blocks);
+        self.drop_throttled(blocks);
         let Some(moving) = &self.moving else { return };
         let mut state = moving.state.lock();
         let now = Instant::now();

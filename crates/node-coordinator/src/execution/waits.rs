@@ -5,7 +5,7 @@
 
 use handfast_core::{
     id::RunId,
-    plan::Kind,
+    plan::{Kind, Verb},
     transaction::{Activity, Index, Known, Live, QueuedFor, Saved, Timer},
     work::Work,
 };
@@ -13,7 +13,10 @@ use handfast_node_base::platform::stored_texts::GidPhrase;
 use handfast_wire::{self as wire, BranchKind, BranchState};
 
 use super::{Execution, ordered};
-use crate::model::view;
+use crate::model::{
+    call_rules::{CallSubject, TURN_UNDER_LIMIT},
+    view,
+};
 
 impl Execution {
     /// Adds when the next attempt or deadline is due, and what the branches wait for.
@@ -63,6 +66,9 @@ impl Execution {
                     (branch.state, view.stuck) = (Stuck, true);
                 }
             }
+            if let Some(rule) = known.and_then(|it| self.awaited_rule(&view.gid, it, live, at)) {
+                branch.waits_for = Some(rule.into());
+            }
         }
         if live.voting.is_some() {
             view::add_turn(
@@ -83,6 +89,36 @@ impl Execution {
             }
             None => {}
         }
+    }
+
+    /// Describes the suspension or the limit for which a branch's call waits, if there is one.
+    fn awaited_rule(
+        &self,
+        gid: &str,
+        known: &Known,
+        live: &Live,
+        at: Index,
+    ) -> Option<&'static str> {
+        let branch = known.branches.get(usize::from(at))?;
+        let verb = match known.kind(at) {
+            Kind::Step if known.decision.is_some() => Verb::Undo,
+            Kind::Step | Kind::Deliver | Kind::Prepare => Verb::Do,
+        };
+        let call = CallSubject {
+            saga: known.saga(),
+            step: &branch.name,
+            resource: &branch.resource,
+            verb,
+        };
+        if !self.throttles.concern(call) {
+            return None;
+        }
+        let waits = live.queued(at) == Some(QueuedFor::Target) || self.has_throttled_call(gid, at);
+        if self.throttles.is_suspended(call) {
+            let waits = waits || self.awaited_worker(gid, &branch.resource, at).is_some();
+            return waits.then_some("the end of a suspension, which `handfast status` shows");
+        }
+        waits.then_some(TURN_UNDER_LIMIT)
     }
 
     /// Describes the wait of a branch's call, if the call is for a worker and no worker has taken

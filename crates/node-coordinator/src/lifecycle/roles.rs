@@ -21,15 +21,18 @@ use handfast_storage::Collection;
 
 use super::Lifecycle;
 use crate::{
+    execution::BorrowSlots,
     execution::{Execution, Protocols, lanes},
     isolation::{
         Isolation, LocksAtOwner, NamedLocks, RunningSteps, keep_polling, use_owners_table,
     },
     leases::Leases,
+    model::call_rules::SagaStep,
     recovery::ended,
     resources::{NewResource, Resources},
     runs::{RunsSettings, loss},
 };
+use handfast_node_base::problem::Problem;
 
 /// The node's own `events`; a share uses those of the owner.
 pub(super) fn event_store(
@@ -119,6 +122,7 @@ pub(super) fn connect(parts: &Lifecycle, partition: &mut Partition<Transaction>)
         ClusterRole::Share(members) => {
             use_owners_table(&parts.isolation, members);
             lanes::watch(&parts.execution, partition, members);
+            parts.role.tasks().spawn(Arc::clone(&parts.execution).borrow_slots());
         }
     }
 }
@@ -132,5 +136,18 @@ pub(super) fn follow_others(parts: &Lifecycle) {
     }
     if let ClusterRole::Owner(_) = ownership.role() {
         tasks.spawn(loss::follow_held(Arc::clone(&parts.runs)));
+    }
+}
+
+impl Lifecycle {
+    /// Answers a share's request for the slots of limited steps. Only an owner has any to lend.
+    pub(crate) async fn lend_slots(
+        &self,
+        report: BorrowSlots,
+    ) -> Result<Vec<(SagaStep, u32)>, Problem> {
+        match self.role.ownership().role() {
+            ClusterRole::Owner(shares) => self.execution.lend_slots(shares, report).await,
+            ClusterRole::Single | ClusterRole::Share(_) => Ok(Vec::new()),
+        }
     }
 }

@@ -38,6 +38,7 @@ use crate::{
     execution::{self, Protocols, dispatch, ordered},
     isolation::gates,
     leases::Leases,
+    model::call_rules::CallRules,
     recovery::{Recovery, orphans},
     resources::{NewResource, ResourceOptions, Resources},
     role::Role,
@@ -110,6 +111,7 @@ struct StartSettings {
     owns_tasks: bool,
     spans: Spans,
     ownership: Ownership,
+    call_rules: CallRules,
 }
 
 impl Lifecycle {
@@ -118,6 +120,7 @@ impl Lifecycle {
         config: &Config,
         locks_and_events: Option<(Locks, Events)>,
         participants: Vec<(String, Arc<dyn Participant>)>,
+        call_rules: CallRules,
     ) -> Result<Arc<Self>, StartError> {
         let log = context.storage.take_log(LogName::Transactions)?;
         let retention = Duration::from_millis(config.retention_ms);
@@ -145,6 +148,7 @@ impl Lifecycle {
             tasks: context.tasks.clone(),
             owns_tasks: false,
             ownership: context.ownership.clone(),
+            call_rules,
         })
     }
 
@@ -167,6 +171,7 @@ impl Lifecycle {
             tasks: Tasks::new(settings.on_broken),
             owns_tasks: true,
             ownership: Ownership::default(),
+            call_rules: CallRules::default(),
         })
     }
 
@@ -193,6 +198,7 @@ impl Lifecycle {
         let leases = Leases::open(&resources, settings.documents_for_leases, settings.retention)?;
         let (isolation, execution) =
             roles::isolation_and_execution((&resources, &Arc::new(leases)), locks, protocols);
+        execution.set_call_rules(settings.call_rules);
         let recovery =
             Arc::new(Recovery::new(&resources, &isolation, &execution, settings.recovery_interval));
         let api = Api::new(&resources, &isolation, &execution, &recovery, settings.retention);

@@ -214,6 +214,11 @@ impl Filling {
         self.plan.rules(branch)
     }
 
+    /// The run's saga, as `name@version`.
+    pub(crate) fn saga(&self) -> Option<&str> {
+        self.plan.terms.saga.as_deref()
+    }
+
     /// Whether another branch uses the output of this one.
     pub fn is_used(&self, branch: Index) -> bool {
         self.plan.branches.iter().any(|planned| planned.uses.contains(&branch))

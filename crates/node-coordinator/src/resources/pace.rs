@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Calls arrive less evenly than they leave, so they use only this part of a rate.
-const MARGIN: f64 = 0.98;
+pub(super) const MARGIN: f64 = 0.98;
 /// The longest pause of all calls. A 429 may concern only one customer.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The lowest rate after a first 429, in calls a second. With little traffic, the past rate tells
@@ -28,7 +28,7 @@ const LOWERED_FOR: Duration = Duration::from_secs(15);
 const DOUBLES_EVERY: Duration = Duration::from_secs(2);
 const SLOWED_FOR: Duration = Duration::from_secs(45);
 /// Timers are coarse, so calls may catch up on this much time.
-const CATCH_UP: Duration = Duration::from_millis(5);
+pub(super) const CATCH_UP: Duration = Duration::from_millis(5);
 
 /// The rate limiter of one resource.
 pub(crate) struct Pace {

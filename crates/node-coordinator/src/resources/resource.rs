@@ -7,7 +7,7 @@
 //! timeouts.
 
 mod claim;
-mod limits;
+pub(super) mod limits;
 mod probe;
 
 use std::{

@@ -9,6 +9,7 @@ pub mod protocol;
 mod running;
 mod table;
 mod texts;
+mod throttling;
 mod views;
 
 use std::{
@@ -41,6 +42,7 @@ use self::{
 };
 use crate::{
     model::{Filling, functions::AttemptOrigin},
+    resources::limiter::RateTurn,
     role::Role,
 };
 
@@ -89,6 +91,8 @@ pub(crate) struct WaitingTask {
     pub(crate) without_output: Option<Box<Filling>>,
     /// When it began to wait, and later when a worker took it.
     pub(crate) since: Instant,
+    /// Its turn at its step's rate, until a worker takes it.
+    pub(crate) turn: Option<RateTurn>,
     pub(crate) sender: oneshot::Sender<EndedCall>,
 }
 
@@ -338,6 +342,7 @@ impl Workers {
             let taker = (name, &worker.sagas[..], poll.take);
             table.take(taker, limits, is_in_scope, now_ms, |lease, task, late| {
                 task.since = Instant::now();
+                task.turn.take().into_iter().for_each(RateTurn::use_up);
                 let call = task.call_with(&lease, late);
                 bytes += call.body.len();
                 calls.push(call);

@@ -9,7 +9,10 @@ use handfast_node_features::locks::{ListLocks, ReleaseLocks, TakeLocks};
 use crate::{
     lifecycle::{node::Node, share::Share},
     operations::{audit::WriteAudit, loss_report::Resume, overview::Measure},
-    sagas::{BeginTry, CountRuns, MarkRestarted, RestartRun, RunSaga, SagasChanged, StartRun},
+    sagas::{
+        BeginTry, CountRuns, MarkRestarted, ObeysCallRules, RestartRun, RunSaga, SagasChanged,
+        StartRun,
+    },
 };
 
 impl Node {
@@ -38,6 +41,9 @@ impl Share {
         let (coordinator, members) = (self.coordinator(), self.members());
         match name {
             SagasChanged::NAME => serve(body, |it: SagasChanged| it.at(self.sagas())).await,
+            ObeysCallRules::NAME => {
+                serve(body, |_: ObeysCallRules| std::future::ready(Ok(()))).await
+            }
             RunSaga::NAME => serve(body, |it: RunSaga| it.at(self.sagas())).await,
             RestartRun::NAME => serve(body, |it: RestartRun| it.at(self.sagas())).await,
             BeginTry::NAME => serve(body, |it: BeginTry| it.at(self.sagas())).await,

@@ -254,7 +254,7 @@ impl Features {
             events: events.clone(),
             participants,
         };
-        let coordinator = Coordinator::open(context, settings)?;
+        let coordinator = Coordinator::open_throttled(context, settings, sagas.call_rules())?;
         opened.coordinator = Some(coordinator.clone());
         events.begin_maintenance();
         coordinator.erase_deleted_events(&events);

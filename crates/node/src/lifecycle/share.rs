@@ -172,7 +172,15 @@ impl Features {
             keys: keys.clone(),
             grace: Duration::from_millis(config.stop_grace_ms).max(GRACE_MIN).into(),
         });
-        context.tasks.spawn(Arc::clone(&mover).run());
+        context.tasks.spawn(sagas.clone().keep_copied());
+        context.tasks.spawn({
+            let sagas = sagas.clone();
+            let mover = Arc::clone(&mover);
+            async move {
+                sagas.until_copied().await;
+                mover.run().await;
+            }
+        });
         Ok(Self { context, members, coordinator, transactions, sagas, mover, keys })
     }
 }

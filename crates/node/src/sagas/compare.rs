@@ -2,6 +2,7 @@
 //! the same.
 
 use handfast_node_base::problem::{Problem, codes};
+use handfast_saga::limits;
 use handfast_wire as wire;
 use serde_json::Value as Json;
 
@@ -21,8 +22,16 @@ impl Definitions {
         shown: fn(wire::Definition) -> wire::Definition,
     ) -> Result<wire::StoredDefinition, Problem> {
         let stored = self.stored(name, Some(definition.version)).await?;
-        let (sent, kept) = (shown(definition.clone()), shown(stored.definition.clone()));
-        if sent == kept { Ok(stored) } else { Err(version_taken(&sent, &kept)) }
+        let [sent, kept] = [definition, &stored.definition].map(|it| {
+            let mut version = shown(it.clone());
+            limits::take(&mut version);
+            version
+        });
+        if limits::is_same_version(&sent, &kept) {
+            Ok(stored)
+        } else {
+            Err(version_taken(&sent, &kept))
+        }
     }
 }
 

@@ -29,6 +29,9 @@ use super::{Definitions, Sagas, messages};
 /// Time between two calls to a share that does not answer.
 const PAUSE: Duration = Duration::from_millis(20);
 
+/// How often a share compares its copy with the version that its heartbeat has brought.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
 /// How new the copy of a share is.
 #[derive(Default)]
 pub(super) struct Freshness {
@@ -48,16 +51,58 @@ impl Call for SagasChanged {
 }
 
 impl SagasChanged {
-    /// The confirmation brings the new version, and the next run compares it with the copy.
+    /// The confirmation brings the new version. The copy is read at once, because open runs obey
+    /// its suspensions and limits.
     pub(crate) async fn at(self, sagas: &Definitions) -> Result<(), Problem> {
-        sagas.ownership().confirm().await
+        sagas.ownership().confirm().await?;
+        sagas.refresh().await
     }
 }
 
+/// Asks whether a share obeys suspensions and limits. One of 0.5.0 does not know this call.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ObeysCallRules {}
+
+impl Call for ObeysCallRules {
+    const NAME: &'static str = "obeys-call-rules";
+    const MAY_REPEAT: bool = true;
+    type Response = ();
+}
+
 impl Definitions {
-    /// For a share. It reads the documents for its first run.
+    /// Refuses a suspension or a limit while a share of 0.5.0 runs, which could then start no saga.
+    pub(super) async fn check_shares_obey_rules(&self) -> Result<(), Problem> {
+        let Some(members) = self.ownership().members() else { return Ok(()) };
+        let answers = members.call_all(&members.spread.map(), ObeysCallRules {}).await;
+        let mut refusals = answers.into_iter().filter_map(Result::err);
+        if refusals.any(|refusal| refusal.wire().code == codes::BUG_HERE.name) {
+            let detail =
+                "a node of the cluster has version 0.5.0, which knows no suspension or `limit`";
+            return Err(Problem::new(&codes::WRONG_STATE, detail).cure("Upgrade all nodes first."));
+        }
+        Ok(())
+    }
+
+    /// For a share. It has no saga before [`Definitions::until_copied`].
     pub(crate) fn copied(documents: Arc<dyn Documents>, transactions: Transactions) -> Self {
         Self::new(Arc::new(Sagas::unread(documents)), transactions)
+    }
+
+    /// At a share: returns when it has read the definitions once. It must take no block before,
+    /// because it would make calls that are suspended.
+    pub(crate) async fn until_copied(&self) {
+        self.ownership().until_active().await;
+        while self.refresh().await.is_err() {
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// At a share: follows the changes of which the owner could not tell it.
+    pub(crate) async fn keep_copied(self) {
+        loop {
+            self.until_copied().await;
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
     }
 
     /// At a share: reads the definitions again if they have changed.
@@ -81,8 +126,13 @@ impl Definitions {
         }
         // From here on, reads go to a server that has this version.
         self.ownership().confirm().await?;
-        let sagas = Arc::clone(&self.sagas);
-        let read = self.transactions.tasks().blocking(move || sagas.read_again()).await;
+        let this = self.clone();
+        let read = self.transactions.tasks().blocking(move || {
+            this.sagas
+                .read_again()
+                .map(|()| this.sagas.apply_rules(this.transactions.coordinator()))
+        });
+        let read = read.await;
         read.ok_or_else(|| not_read("the node is stopping"))?.map_err(not_read)?;
         self.freshness.lacks.store(version + 1, Ordering::Release);
         for last in self.sagas.list().iter().filter_map(|saga| self.sagas.version(&saga.name, None))
@@ -92,11 +142,15 @@ impl Definitions {
         Ok(())
     }
 
-    /// At the owner, after a change: returns when every run that begins later sees it.
+    /// At the owner, after a change: returns when every run that begins later sees it, and every
+    /// call that leaves later obeys it.
     ///
     /// That takes one lease at most. By then a share has either sent a heartbeat, which shows the
     /// change, or takes no requests.
     pub(super) async fn until_seen(&self) {
+        let this = self.clone();
+        let apply = move || this.sagas.apply_rules(this.transactions.coordinator());
+        self.transactions.tasks().blocking(apply).await;
         let Some(members) = self.ownership().members() else { return };
         let _ = timeout(members.spread.lease(), Box::pin(self.tell_all(members))).await;
     }

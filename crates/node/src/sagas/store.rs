@@ -9,6 +9,7 @@
 //!
 //! A saga of which a run was ever restarted has an empty document that says so, and stays.
 
+mod call_rules;
 mod development;
 mod withdrawn;
 
@@ -22,7 +23,7 @@ use std::{
 
 use handfast_core::id::Cluster;
 use handfast_log::{Documents, LogError};
-use handfast_saga::Schema;
+use handfast_saga::{Schema, limits};
 use handfast_storage::{Collection, Directory, Part, Storage as _};
 use handfast_wire::{
     Definition, Labels, SagaFinding, SagaLine, StoredDefinition, TransactionRequest,
@@ -154,6 +155,7 @@ pub struct Sagas {
     deleted: Mutex<BTreeMap<String, u32>>,
     /// The names of the sagas that have had a restart.
     restarted: Mutex<BTreeSet<String>>,
+    rules: Mutex<call_rules::RulesDocument>,
     /// Locked while a document is written, so that others need not wait for the disk.
     adding: Mutex<()>,
     heavy: Arc<Semaphore>,
@@ -209,9 +211,9 @@ impl Sagas {
 
     /// Has no saga before [`Sagas::read_again`].
     pub(super) fn unread(documents: Arc<dyn Documents>) -> Self {
-        let (kept, deleted, restarted, adding, allows_replacing) = Default::default();
+        let (kept, deleted, restarted, rules, adding, allows_replacing) = Default::default();
         let heavy = Arc::new(Semaphore::new(1));
-        Self { documents, kept, deleted, restarted, adding, heavy, allows_replacing }
+        Self { documents, kept, deleted, restarted, rules, adding, heavy, allows_replacing }
     }
 
     /// Reads what another node has stored and deleted. Blocks.
@@ -224,6 +226,7 @@ impl Sagas {
     /// Reads only the versions that it lacks, because none ever changes in a cluster.
     fn read_all(&self) -> io::Result<()> {
         let documents = &*self.documents;
+        *self.rules.lock() = self.read_rules()?;
         let named = |kept: &Arc<StoredVersion>| (document_name(&kept.saga), Arc::clone(kept));
         let before: BTreeMap<_, _> =
             self.lock().values().flat_map(Versions::values).map(named).collect();
@@ -233,7 +236,9 @@ impl Sagas {
         loop {
             let names = documents.names(&after, VERSIONS_MAX).map_err(io_error)?;
             // Other names are what an interrupted write of an earlier release has left.
-            for name in names.iter().filter(|name| name.ends_with(".json")) {
+            for name in
+                names.iter().filter(|it| it.ends_with(".json") && *it != call_rules::DOCUMENT)
+            {
                 if let Some(saga) = name.strip_suffix(TOMBSTONE) {
                     tombstones.push(saga.to_owned());
                     continue;
@@ -300,20 +305,25 @@ impl Sagas {
     }
 
     /// Stores a version durably, and returns the stored one. Blocks. If the same content is already
-    /// stored, that only ends a withdrawal. `marked_route` is the prefix of the route whose
+    /// stored, that only changes its limits, and ends a withdrawal. `marked_route` is the prefix of the route whose
     /// responses are marked.
     ///
     /// # Errors
     /// The version is not stored. After [`NotKept::Io`], it may be.
     pub(super) fn store(
         &self,
-        saga: StoredDefinition,
+        mut saga: StoredDefinition,
         marked_route: Option<String>,
     ) -> Result<Arc<StoredVersion>, NotKept> {
         let _adding = self.adding.lock();
+        let step_limits = limits::take(&mut saga.definition);
         let (name, version) = (saga.definition.name.clone(), saga.definition.version);
         let there = self.version(&name, Some(version));
-        if let Some(same) = there.as_ref().filter(|it| it.saga.definition == saga.definition) {
+        if let Some(same) = there
+            .as_ref()
+            .filter(|it| limits::is_same_version(&it.saga.definition, &saga.definition))
+        {
+            self.set_limits(&name, version, step_limits)?;
             self.end_withdrawal(same)?;
             return Ok(Arc::clone(same));
         }
@@ -331,6 +341,8 @@ impl Sagas {
         if was_deleted {
             self.forget_deletion(&name).map_err(io_error)?;
         }
+        // First, so that no run of the version can begin without them.
+        self.set_limits(&name, version, step_limits)?;
         self.documents.put(&document, text.as_bytes()).map_err(io_error)?;
         saga.set_withdrawn(there.is_some_and(|replaced| replaced.is_withdrawn()));
         self.lock().entry(name).or_default().insert(version, Arc::clone(&saga));

@@ -65,6 +65,7 @@ async fn overview(
     // Only the Rust client of 0.3.0 asks like this, and it fails on a kind that it does not know.
     let is_old_client = filter.after_ms.is_some() && !headers.contains_key(USER_AGENT);
     let mut shown = api.overview().show_with_workers(filter, &scope).await?;
+    shown.suspensions = api.sagas().within(&scope).suspensions().await?;
     // Only the server knows of requests that never reach the node, and not whose they were.
     if let Some(errors) = errors.filter(|_| scope.is_all()) {
         add_concerns(&mut shown.overview, errors.concerns());

@@ -110,6 +110,10 @@ macro_rules! branch {
             /// which stores it in `defaults.steps`.
             #[serde(default)]
             on_exhausted: Option<OnExhausted>,
+            /// How many of the step's calls may be made. Only in a saga's definition, which returns
+            /// it in `defaults.steps`.
+            #[serde(default)]
+            limit: Option<crate::StepLimit>,
         }
 
         #[derive(Serialize)]
@@ -130,15 +134,16 @@ macro_rules! branch {
 
         impl<'de> Deserialize<'de> for BranchWithOptions {
             fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                let Read { name, resource, kind, after, sql, keys, on_exhausted, $($field,)* } =
-                    Read::deserialize(from)?;
+                let Read {
+                    name, resource, kind, after, sql, keys, on_exhausted, limit, $($field,)*
+                } = Read::deserialize(from)?;
                 let wait = kind == Some(WrittenKind::Wait);
                 let resource = resource.or_else(|| wait.then(String::new));
                 let resource = resource.ok_or_else(|| D::Error::missing_field("resource"))?;
                 let (kind, (keys, scans)) = (kind.map(WrittenKind::kind), apart(keys));
                 let branch =
                     Branch { name, resource, kind, wait, after, sql, keys, scans, $($field,)* };
-                Ok(Self { branch, on_exhausted })
+                Ok(Self { branch, options: crate::StepOptions { on_exhausted, limit } })
             }
         }
 
@@ -156,18 +161,20 @@ macro_rules! branch {
 /// A branch as a saga's definition may write it.
 pub(crate) struct BranchWithOptions {
     pub(crate) branch: Branch,
-    pub(crate) on_exhausted: Option<OnExhausted>,
+    pub(crate) options: crate::StepOptions,
 }
 
 impl<'de> Deserialize<'de> for Branch {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let BranchWithOptions { branch, on_exhausted } = BranchWithOptions::deserialize(from)?;
-        match on_exhausted {
-            None => Ok(branch),
-            Some(_) => Err(D::Error::custom(
-                "only a saga's definition can have `on_exhausted`: remove it, or store a saga",
-            )),
-        }
+        let BranchWithOptions { branch, options } = BranchWithOptions::deserialize(from)?;
+        let option = match options {
+            crate::StepOptions { on_exhausted: Some(_), .. } => "on_exhausted",
+            crate::StepOptions { limit: Some(_), .. } => "limit",
+            crate::StepOptions { on_exhausted: None, limit: None } => return Ok(branch),
+        };
+        Err(D::Error::custom(format!(
+            "only a saga's definition can have `{option}`: remove it, or store a saga"
+        )))
     }
 }
 

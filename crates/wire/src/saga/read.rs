@@ -5,7 +5,7 @@
 
 use serde::Deserialize;
 
-use super::{Defaults, Definition};
+use super::{Defaults, Definition, StepOptions};
 use crate::{
     Labels, TransactionIsolation, branch::fields::BranchWithOptions, labels::read_labels, not_null,
 };
@@ -42,10 +42,12 @@ impl From<ReadDefinition> for Definition {
     fn from(read: ReadDefinition) -> Self {
         let mut defaults = read.defaults;
         let mut branches = Vec::with_capacity(read.branches.len());
-        for BranchWithOptions { branch, on_exhausted } in read.branches {
-            if on_exhausted.is_some() {
+        for BranchWithOptions { branch, options } in read.branches {
+            if options != StepOptions::default() {
                 let steps = &mut defaults.get_or_insert_default().steps;
-                steps.entry(branch.name.clone()).or_default().on_exhausted = on_exhausted;
+                let merged = steps.entry(branch.name.clone()).or_default();
+                merged.on_exhausted = options.on_exhausted.or(merged.on_exhausted);
+                merged.limit = options.limit.or(merged.limit.take());
             }
             branches.push(branch);
         }

@@ -124,6 +124,7 @@ type Branch struct {
 	Isolation          string      `json:"isolation,omitzero"`
 	Keys               []any       `json:"keys,omitempty"`
 	Kind               string      `json:"kind,omitzero"`
+	Limit              *StepLimit  `json:"limit,omitzero"`
 	LockTimeout        string      `json:"lock_timeout,omitzero"`
 	LockTimeoutMs      int64       `json:"lock_timeout_ms,omitzero"`
 	Message            *Message    `json:"message,omitzero"`
@@ -695,8 +696,14 @@ type StepFailure struct {
 	Worker         string `json:"worker,omitzero"`
 }
 
+type StepLimit struct {
+	Concurrency int    `json:"concurrency,omitzero"`
+	Rate        string `json:"rate,omitzero"`
+}
+
 type StepOptions struct {
-	OnExhausted string `json:"on_exhausted,omitzero"`
+	Limit       *StepLimit `json:"limit,omitzero"`
+	OnExhausted string     `json:"on_exhausted,omitzero"`
 }
 
 type StoredEvent struct {
@@ -885,6 +892,7 @@ type WorkerOrders struct {
 	SendAgain          []string     `json:"send_again"`
 	Stop               []WorkerStop `json:"stop"`
 	TakesFunctionNames bool         `json:"takes_function_names,omitzero"`
+	TakesRetryAfter    bool         `json:"takes_retry_after,omitzero"`
 }
 
 type WorkerPoll struct {
@@ -901,12 +909,13 @@ type WorkerPoll struct {
 }
 
 type WorkerResult struct {
-	Lease     string           `json:"lease"`
-	Outcome   string           `json:"outcome"`
-	Body      string           `json:"body,omitzero"`
-	NeedsUndo bool             `json:"needs_undo,omitzero"`
-	Exception *WorkerException `json:"exception,omitzero"`
-	Function  string           `json:"function,omitzero"`
+	Lease      string           `json:"lease"`
+	Outcome    string           `json:"outcome"`
+	Body       string           `json:"body,omitzero"`
+	NeedsUndo  bool             `json:"needs_undo,omitzero"`
+	Exception  *WorkerException `json:"exception,omitzero"`
+	Function   string           `json:"function,omitzero"`
+	RetryAfter int64            `json:"retry_after_ms,omitzero"`
 }
 
 type WorkerStop struct {
@@ -968,6 +977,7 @@ const (
 	FieldBranchIsolation          = "isolation"
 	FieldBranchKeys               = "keys"
 	FieldBranchKind               = "kind"
+	FieldBranchLimit              = "limit"
 	FieldBranchLockTimeout        = "lock_timeout"
 	FieldBranchLockTimeoutMs      = "lock_timeout_ms"
 	FieldBranchMessage            = "message"

@@ -88,6 +88,11 @@ Isolation = Literal["read_committed", "repeatable_read", "serializable"]
 WrittenKind = Literal["prepare", "step", "deliver", "wait"]
 
 
+class StepLimit(TypedDict, total=False):
+    concurrency: int
+    rate: str
+
+
 OnExhausted = Literal["abort", "pause"]
 
 
@@ -575,6 +580,7 @@ class BoundSession(TypedDict):
 
 
 class StepOptions(TypedDict, total=False):
+    limit: StepLimit
     on_exhausted: OnExhausted
 
 
@@ -886,6 +892,7 @@ class WorkerResult(_WorkerResult, total=False):
     exception: WorkerException
     function: str
     needs_undo: bool
+    retry_after_ms: int
 
 
 class WorkerStop(TypedDict):
@@ -1099,6 +1106,7 @@ class _WorkerOrders(TypedDict):
 
 class WorkerOrders(_WorkerOrders, total=False):
     takes_function_names: bool
+    takes_retry_after: bool
 
 
 class _SessionTemplate(TypedDict):
@@ -1275,6 +1283,7 @@ class Branch(_Branch, _BranchKeywords, total=False):
     isolation: Isolation
     keys: list[ShardOp]
     kind: WrittenKind
+    limit: StepLimit
     lock_timeout: str
     lock_timeout_ms: int
     message: Message

@@ -59,6 +59,12 @@ pub fn saga(saga: &StoredDefinition) -> String {
     if !saga.definition.labels.is_empty() {
         let _ = writeln!(text, "  Labels: {}", labels_text(&saga.definition.labels));
     }
+    for (step, options) in saga.definition.defaults.iter().flat_map(|defaults| &defaults.steps) {
+        let Some(limit) = &options.limit else { continue };
+        let at_once = limit.concurrency.map(|count| format!("{count} at once"));
+        let limits = Vec::from_iter(at_once.into_iter().chain(limit.rate.clone())).join(" and ");
+        let _ = writeln!(text, "  The calls of {} are limited to {}", clean(step), clean(&limits));
+    }
     let _ = writeln!(text, "  Its runs: handfast tx ls --saga {name}");
     text.push('\n');
     text.push_str(&branch_table(branches));

@@ -11,7 +11,7 @@ use handfast_participants::{
     service::OAuth2Settings,
 };
 use handfast_saga::responses::{check_rules, rules_in};
-use handfast_wire::{ResponseRule, duration_ms};
+use handfast_wire::ResponseRule;
 
 use super::{Layers, secrets};
 use crate::config::proxy;
@@ -66,7 +66,7 @@ pub(super) fn read(from: &mut Layers, name: &str, is_service: bool) -> CallSetti
         oauth2: has_oauth2.then(|| oauth2(from, name)).flatten(),
         header_secrecy: header_secrecy(from, name),
         responses: responses(from, name),
-        interval: from.parsed(&key("rate"), |rate| interval(rate).map(Some)),
+        interval: from.parsed(&key("rate"), |rate| handfast_saga::limits::interval(rate).map(Some)),
         pauses_resource: paused.map(|word| word == "resource"),
         has_default_timeout: !from.is_given(&key("call_timeout_ms")),
         proxy: proxy::read(from),
@@ -101,16 +101,6 @@ fn header_names(from: &mut Layers, key: &str) -> Vec<String> {
     // The likely mistake is a whole header, with its secret.
     from.hide_value_of_last_fault();
     Vec::new()
-}
-
-/// The time between two calls at a rate such as `25/s`. A number alone is for a second.
-fn interval(rate: &str) -> Result<Duration, &'static str> {
-    let (calls, unit) = rate.split_once('/').unwrap_or((rate, "s"));
-    let calls = calls.trim().parse::<u32>().ok().filter(|calls| *calls > 0);
-    let ms = duration_ms(unit).or_else(|_| duration_ms(&format!("1{}", unit.trim()))).ok();
-    let interval = ms.zip(calls).map(|(ms, calls)| Duration::from_millis(ms) / calls);
-    let allowed = Duration::from_micros(1)..=Duration::from_secs(3600);
-    interval.filter(|it| allowed.contains(it)).ok_or("not a rate between `1/h` and `1000000/s`")
 }
 
 fn responses(from: &mut Layers, name: &str) -> Responses {

@@ -47,9 +47,10 @@ impl Execution {
     ) -> Result<(), Problem> {
         let Work::Calls(calls) = &planned.work else { return Ok(()) };
         let Some(called) = self.resources.get(resource) else { return Ok(()) };
-        let would_wait = || match planned.kind == Kind::Deliver || called.workers.is_some() {
-            true => self.would_sleep(called, CallTarget::new(called, terms, at, calls), calls),
-            false => self.is_behind(called),
+        let would_wait = || {
+            let is_service_step = planned.kind != Kind::Deliver && called.workers.is_none();
+            self.would_sleep(called, CallTarget::new(called, terms, at, calls), calls)
+                || is_service_step && self.is_behind(called)
         };
         let table = self.runs.table();
         let (limit, setting) = if !table.has_room_to_wait() && would_wait() {

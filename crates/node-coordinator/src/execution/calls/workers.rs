@@ -4,6 +4,8 @@
 //! its worker may die, so waiting and lost workers must not use up the step's retries. `calls`
 //! comes here for resources of workers.
 
+mod throttled;
+
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -17,16 +19,20 @@ use handfast_core::{
 use handfast_runtime::stop_point;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use self::throttled::CallInTable;
 use super::ReplyOnce;
 use crate::{
     execution::moving::BlockPin,
     model::{
-        CallKind, SERVICE_REFUSED, fault,
+        CallKind, SERVICE_REFUSED,
+        call_rules::CallSubject,
+        fault,
         functions::{Function, RUN, UNDO_BEFORE_FALLBACK, has_undo_before_fallback},
         unfilled,
     },
     resources::{
         Resource,
+        limiter::Slot,
         workers::{
             CallEnding, EndedCall, FunctionCall, Purpose, Receipt, Returned, WaitingTask, Workers,
             protocol::WorkerCall,
@@ -56,7 +62,8 @@ impl ReplyOnce<'_> {
             self.request.filling.drop_partial_output(self.request.branch);
         }
         let permit = self.request.permit.take();
-        let ended = self.attempt((resource, workers), self.request.verb, pin, permit).await;
+        let slot = self.request.limit.slot.take();
+        let ended = self.attempt((resource, workers), self.request.verb, pin, permit, slot).await;
         let Some(ended) = ended else { return };
         let EndedCall { mut ending, took, mut receipt } = ended;
         if let CallEnding::Lost { costs_attempt, .. } = &mut ending {
@@ -124,7 +131,7 @@ impl ReplyOnce<'_> {
             // The worker's report must not wait for the undo.
             *receipt = None;
             let undone = loop {
-                let ended = self.attempt(at, Verb::Undo, None, None).await?;
+                let ended = self.attempt(at, Verb::Undo, None, None, None).await?;
                 // An undo that only waits has not failed, so the fallback is still possible.
                 if !matches!(ended.ending, CallEnding::Blocked { .. }) {
                     break ended;
@@ -159,6 +166,7 @@ impl ReplyOnce<'_> {
         verb: Verb,
         pin: Option<BlockPin>,
         permit: Option<OwnedSemaphorePermit>,
+        slot: Option<Slot>,
     ) -> Option<EndedCall> {
         let (gid, run, branch) = (&self.request.gid, self.request.run, self.request.branch);
         let table = self.execution.runs.table();
@@ -184,9 +192,30 @@ impl ReplyOnce<'_> {
         stop_point::reach(format_args!("before_{}.{branch}", kind.name()));
         // The abort may have come before the call is in the queue, and has released the locks.
         let is_aborted = || verb == Verb::Do && table.is_decided(run);
+        let throttles = &self.execution.throttles;
+        let mut changes = throttles.changes();
+        let in_table = CallInTable {
+            workers,
+            gid,
+            branch: &Arc::clone(&call.branch),
+            function_saga: &Arc::clone(&call.saga),
+            subject: CallSubject { verb, ..self.request.subject(resource) },
+        };
+        let is_throttled = throttles.concern(in_table.subject);
+        call.is_throttled = is_throttled;
         workers.add(gid, || if is_aborted() { call.never_handed_out() } else { call });
         drop(pin);
-        let ended = end.await.ok()?;
+        let follow_rules = async {
+            if !is_throttled {
+                _ = changes.changed().await;
+            }
+            Box::pin(in_table.follow_rules(throttles, changes, slot)).await
+        };
+        let ended = tokio::select! {
+            biased;
+            ended = end => ended.ok()?,
+            never = follow_rules => match never {},
+        };
         stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
         let described;
         let reply = match &ended.ending {
@@ -251,12 +280,10 @@ impl ReplyOnce<'_> {
         let (sender, end) = oneshot::channel();
         let lacks_output = self.request.verb == Verb::Undo && !filling.is_known_done();
         let without_output = lacks_output.then(|| Box::new(filling.clone()));
-        let caller = WaitingTask { index, call, without_output, since: Instant::now(), sender };
+        let caller =
+            WaitingTask { index, call, without_output, since: Instant::now(), turn: None, sender };
         let mut call = FunctionCall::new(of, (name.into(), step, purpose), timeout_ms, caller);
-        // A step whose turn has come on this node cannot have been handed out by another.
-        let is_new = self.request.verb == Verb::Do && !filling.is_repeated();
-        call.may_be_running =
-            runs.table().is_taken_over(run) && (!is_new || filling.item().is_some());
+        call.may_be_running = self.request.may_be_running(self.execution);
         Ok((call, end))
     }
 

@@ -40,7 +40,7 @@ impl ClusterLimits {
 }
 
 /// The number of shares. The polled map may not show this node's own share yet.
-fn count_shares(members: &Members) -> usize {
+pub(crate) fn count_shares(members: &Members) -> usize {
     let map = members.spread.map();
     let is_new = members.spread.share().is_some_and(|own| map.share(own).is_none());
     (map.shares.len() + usize::from(is_new)).max(1)

@@ -70,6 +70,11 @@ pub struct WorkerResult {
     /// last response had `takes_function_names`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub function: Option<String>,
+    /// With `failed`: the function asks to be called again after so long, which uses none of its
+    /// attempts. From 100 ms to 5 min; other times count as these. Send it only while the last
+    /// response had `takes_retry_after`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_after_ms: Option<u64>,
 }
 
 /// What has happened to a call in a worker.
@@ -119,6 +124,9 @@ pub struct WorkerOrders {
     /// Whether results may have `function`. Older nodes refuse that field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_function_names: bool,
+    /// Whether results may have `retry_after_ms`. Older nodes refuse that field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub takes_retry_after: bool,
 }
 
 /// A function to run.

@@ -319,6 +319,23 @@ impl<C, R> CallTable<C, R> {
         self.settle(gid);
     }
 
+    /// Changes the call of a branch. Returns whether a worker runs it, or may still report that.
+    pub(crate) fn change_call(
+        &mut self,
+        gid: &Arc<str>,
+        branch: &str,
+        change: impl FnOnce(&mut FunctionCall<C>),
+    ) -> bool {
+        let may_attach = self.may_attach(gid);
+        let Some(run) = self.runs.get_mut(gid) else { return false };
+        let Some(at) = run.calls.iter().position(|it| *it.branch == *branch) else { return false };
+        change(&mut run.calls[at]);
+        let call = &run.calls[at];
+        let may_run = run.worker_of(call).is_some() || call.may_be_running && may_attach;
+        self.settle(gid);
+        may_run
+    }
+
     pub(crate) fn advance_clock(&mut self, ms: u64) {
         self.now += ms;
         for gid in self.timed_runs.clone() {
@@ -414,7 +431,8 @@ impl<C, R> CallTable<C, R> {
             if is_held || call.is_suspect {
                 call.permit = None;
             }
-            let is_ready = !(is_held || call.may_be_running && time.may_attach);
+            let is_ready =
+                !(is_held || call.is_throttled || call.may_be_running && time.may_attach);
             match (std::mem::replace(&mut call.is_queued, is_ready), is_ready) {
                 (true, false) => self.queues.leave(call),
                 (false, true) => self.changes.ready.push(self.queues.enter(gid, call)),

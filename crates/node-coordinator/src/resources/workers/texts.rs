@@ -8,7 +8,7 @@ use std::sync::Arc;
 use handfast_core::{
     id::{BranchId, RunId, check_name},
     limits::OUTPUT_BYTES_MAX,
-    vote::{Cause, Proof, Refusal, Reply},
+    vote::{Cause, Proof, Refusal, Reply, RetryAfter},
 };
 
 use super::{
@@ -24,6 +24,9 @@ use crate::model::{
 
 /// So that a long message leaves room for the stack.
 const MESSAGE_BYTES_MAX: usize = 900;
+/// The range of a function's wish to be called later, as for a service's `Retry-After`.
+const RETRY_AFTER_MS_MIN: u64 = 100;
+const RETRY_AFTER_MS_MAX: u64 = 300_000;
 /// The end of a suspect's lease.
 const SUSPECT_MARK: &str = "/s";
 
@@ -91,7 +94,19 @@ impl WorkerResult {
         let unreadable = || serde_json::from_str::<serde_json::Value>(&body).err();
         let reply = match self.outcome {
             WorkerOutcome::NotStarted => return None,
-            WorkerOutcome::Failed => Reply::Unknown(self.exception.unwrap_or_default().text()),
+            WorkerOutcome::Failed => {
+                let detail = self.exception.unwrap_or_default().text();
+                match self.retry_after_ms {
+                    None => Reply::Unknown(detail),
+                    // The function may have done a part of its work, so an abort must undo it.
+                    Some(after_ms) => Reply::RetryAfter(RetryAfter {
+                        detail,
+                        after_ms: after_ms.clamp(RETRY_AFTER_MS_MIN, RETRY_AFTER_MS_MAX),
+                        may_be_done: true,
+                        is_worked_on: true,
+                    }),
+                }
+            }
             WorkerOutcome::Done => match unreadable() {
                 None => Reply::Done(Proof(body)),
                 Some(why) => Reply::Unknown(format!("its output is not JSON: {why}")),

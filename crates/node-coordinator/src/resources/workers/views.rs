@@ -12,7 +12,7 @@ use super::{
     RECENT_FAILURES_MAX, Worker, Workers,
     protocol::{WorkerFailure, WorkerLine, WorkerList, WorkerQueue},
 };
-use crate::runs::RunTable;
+use crate::{model::call_rules::TURN_UNDER_LIMIT, runs::RunTable};
 
 impl Workers {
     /// A worker's failures are forgotten with the worker.
@@ -30,11 +30,12 @@ impl Workers {
         let calls = || state.table.calls_of(gid).filter(|(call, _)| call.caller.index == branch);
         let (call, _) = calls().next().filter(|_| calls().all(|(_, worker)| worker.is_none()))?;
         let saga = &call.saga;
-        let mut workers = state.workers.values();
+        let has_worker = state.workers.values().any(|it| it.takes(saga, gid));
         Some(match call.is_queued() {
-            false => "an earlier attempt, which may still be running".into(),
-            true if workers.any(|it| it.takes(saga, gid)) => format!("a free worker of {saga}"),
-            true => format!("a worker that has {saga}; none is running"),
+            false if !call.is_throttled => "an earlier attempt, which may still be running".into(),
+            false if has_worker => TURN_UNDER_LIMIT.into(),
+            true if has_worker => format!("a free worker of {saga}"),
+            _ => format!("a worker that has {saga}; none is running"),
         })
     }
 
@@ -57,6 +58,9 @@ impl Workers {
             if let Some(worker) = worker {
                 queue.running += 1;
                 *running.entry(worker).or_default() += 1;
+            } else if call.is_throttled {
+                // More workers would not shorten its wait, so it says nothing about them.
+                queue.waiting += 1;
             } else {
                 // A call that has slept was made anew, so only its run shows the backlog's age.
                 let has_backlog = asleep.iter().any(|(saga, _)| **saga == *call.saga);

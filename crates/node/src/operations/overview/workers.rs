@@ -35,11 +35,18 @@ pub struct OverviewWithWorkers {
     /// most 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workers: Vec<WorkerQueue>,
+    /// The suspended sagas, steps and resources, the oldest first. They do not change the verdict.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suspensions: Vec<wire::Suspension>,
 }
 
 impl OverviewWithWorkers {
     pub(super) fn new(overview: wire::Overview, list: WorkerList) -> Self {
-        Self { overview, workers: longest_waits_first(&list).take(QUEUES_MAX).cloned().collect() }
+        Self {
+            overview,
+            workers: longest_waits_first(&list).take(QUEUES_MAX).cloned().collect(),
+            suspensions: Vec::new(),
+        }
     }
 }
 

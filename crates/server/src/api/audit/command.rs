@@ -40,7 +40,8 @@ const WITH_DRY_RUN: [&str; 2] = ["POST /v1/transactions", "POST /v1/resources/{n
 const ARGUMENTS: &str = "after again anyway attempt before branch branch.name compatibility \
     dry_run filter.after filter.error filter.limit filter.prefix filter.resource filter.saga \
     filter.since_ms filter.state filter.until_ms filter.waiting fresh_key key lock max_age_ms \
-    max_count name only_keys outcome position prefix since_ms stream token type until version";
+    max_count name only_keys outcome position prefix resource saga since_ms step stream token type \
+    until version";
 /// Longer names and arguments are cut.
 const TEXT_BYTES_MAX: usize = 600;
 const VERB_BYTES_MAX: usize = 32;

@@ -86,6 +86,8 @@ pub(crate) struct FunctionCall<C> {
     pub(crate) permit: Option<OwnedSemaphorePermit>,
     /// Whether an earlier node may have handed out this call, or the do of this undo.
     pub(crate) may_be_running: bool,
+    /// Whether it waits for a limit or a suspension, so that no worker may take it.
+    pub(crate) is_throttled: bool,
     pub(crate) caller: C,
     pub(crate) run: (u32, u64),
     pub(super) number: u64,
@@ -111,6 +113,7 @@ impl<C> FunctionCall<C> {
             timeout_ms,
             permit: None,
             may_be_running: false,
+            is_throttled: false,
             caller,
             run,
             number: 0,

@@ -136,6 +136,7 @@ public interface Wire {
     String ISOLATION = "isolation";
     String KEYS = "keys";
     String KIND = "kind";
+    String LIMIT = "limit";
     String LOCK_TIMEOUT = "lock_timeout";
     String LOCK_TIMEOUT_MS = "lock_timeout_ms";
     String MESSAGE = "message";
@@ -796,7 +797,13 @@ public interface Wire {
     String WORKER = "worker";
   }
 
+  interface StepLimit {
+    String CONCURRENCY = "concurrency";
+    String RATE = "rate";
+  }
+
   interface StepOptions {
+    String LIMIT = "limit";
     String ON_EXHAUSTED = "on_exhausted";
   }
 
@@ -986,6 +993,7 @@ public interface Wire {
     String SEND_AGAIN = "send_again";
     String STOP = "stop";
     String TAKES_FUNCTION_NAMES = "takes_function_names";
+    String TAKES_RETRY_AFTER = "takes_retry_after";
   }
 
   interface WorkerPoll {
@@ -1008,6 +1016,7 @@ public interface Wire {
     String LEASE = "lease";
     String NEEDS_UNDO = "needs_undo";
     String OUTCOME = "outcome";
+    String RETRY_AFTER_MS = "retry_after_ms";
   }
 
   interface WorkerStop {
