@@ -306,6 +306,20 @@ pub enum ResourceCommand {
         #[command(flatten)]
         reason: Reason,
     },
+    /// Make all steps, undos and deliveries at a resource wait, without using up their retries.
+    Suspend {
+        /// The resource's name.
+        name: String,
+        #[command(flatten)]
+        reason: Reason,
+    },
+    /// Let the calls at a suspended resource go on.
+    Resume {
+        /// The resource's name.
+        name: String,
+        #[command(flatten)]
+        reason: Reason,
+    },
     /// After a fail-over or a restore, find committed branches that a database has lost, and
     /// aborted branches that it contains. Their transactions become mixed.
     Reconcile {

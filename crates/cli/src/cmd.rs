@@ -37,6 +37,7 @@ pub mod status;
 pub mod store;
 pub mod stream;
 pub mod subject;
+mod suspensions;
 mod ticker;
 pub mod tx;
 pub mod workers;

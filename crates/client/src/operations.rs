@@ -6,3 +6,4 @@ pub(crate) mod cluster;
 pub(crate) mod operate;
 pub(crate) mod overview;
 pub(crate) mod search;
+mod suspensions;

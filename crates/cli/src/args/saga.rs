@@ -38,6 +38,10 @@ pub enum SagaCommand {
         /// The saga's name.
         name: String,
     },
+    /// Make the calls of a saga or of one step wait, without using up their retries.
+    Suspend(SagaCalls),
+    /// Let the calls of a suspended saga or step go on.
+    Resume(SagaCalls),
     /// Report errors and warnings in a definition. This needs no node.
     Lint {
         /// YAML or JSON; `-` for stdin.
@@ -93,6 +97,18 @@ pub enum SagaCommand {
         #[arg(long, short, alias = "out", value_name = "FILE")]
         output: Option<PathBuf>,
     },
+}
+
+/// The calls of a saga, in all its versions.
+#[derive(Args)]
+pub struct SagaCalls {
+    /// The saga's name.
+    pub name: String,
+    /// Only this step, reservation or delivery.
+    #[arg(long)]
+    pub step: Option<String>,
+    #[command(flatten)]
+    pub reason: Reason,
 }
 
 /// A STEP is the name of a branch, or of one of its items: `stock.3`.

@@ -8,10 +8,12 @@ use std::{
 
 use handfast_client::{
     Handfast,
-    wire::{self, Differing, Finding, FindingLevel, Health, Reconcile, Reconciled},
+    wire::{
+        self, Differing, Finding, FindingLevel, Health, Reconcile, Reconciled, SuspensionRequest,
+    },
 };
 
-use super::{client, ticker::Ticker};
+use super::{client, suspensions, ticker::Ticker};
 use crate::{
     args::{Resource, ResourceCommand},
     exit::{Exit, Failure},
@@ -52,6 +54,12 @@ pub async fn run(args: Resource, output: &Output) -> Result<Exit, Failure> {
             output.data(&found, checks);
             let bad = |finding: &Finding| finding.level == FindingLevel::Error;
             Ok(if found.values().flatten().any(bad) { Exit::No } else { Exit::Ok })
+        }
+        ResourceCommand::Suspend { name, reason } => {
+            suspensions::suspend(&hf, SuspensionRequest::of_resource(&name), &reason, output).await
+        }
+        ResourceCommand::Resume { name, reason } => {
+            suspensions::resume(&hf, SuspensionRequest::of_resource(&name), &reason, output).await
         }
         ResourceCommand::Reconcile { name, since, dry_run, reason } => {
             let hf = hf.because(&reason).with_timeout(PATIENCE);

@@ -11,13 +11,13 @@ use std::{
 
 use handfast_client::{
     Handfast, Outcome,
-    wire::{Definition, FindingLevel, RunSaga, SagaFinding, SagaLine, Wait},
+    wire::{Definition, FindingLevel, RunSaga, SagaFinding, SagaLine, SuspensionRequest, Wait},
 };
 use handfast_node::sagas::lint;
 use handfast_saga::{Unreadable, definition};
 use serde_json::Value;
 
-use super::{client, confirm, file, tx};
+use super::{client, confirm, file, suspensions, tx};
 use crate::{
     args::{Destroy, Saga, SagaCommand},
     exit::{Exit, Failure},
@@ -52,6 +52,14 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
             Some((name, version)) => withdraw(&hf()?, name, version, &destroy, output).await,
             None => delete(&hf()?, &name, &destroy, output).await,
         },
+        SagaCommand::Suspend(calls) => {
+            let request = SuspensionRequest::of_saga(&calls.name, calls.step.as_deref());
+            suspensions::suspend(&hf()?, request, &calls.reason, output).await
+        }
+        SagaCommand::Resume(calls) => {
+            let request = SuspensionRequest::of_saga(&calls.name, calls.step.as_deref());
+            suspensions::resume(&hf()?, request, &calls.reason, output).await
+        }
         SagaCommand::Lint { file, strict } => lint(hf().ok(), &file, strict, output).await,
         SagaCommand::Test(wanted) => test::run(wanted, output),
         SagaCommand::Run { name, input, gid, version, wait, labels } => {

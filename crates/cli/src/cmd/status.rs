@@ -27,17 +27,24 @@ pub async fn run(node: Node, output: &Output) -> Result<Exit, Failure> {
     // Rates exist only for the whole node, so a scoped token gets zeros.
     let (shown, has_rates) = (shown?, !caller.is_ok_and(|caller| caller.scope.is_some()));
     output.data(&shown, |shown| {
-        page(&shown.overview, has_rates) + "\n" + &queue_table(&shown.workers).unwrap_or_default()
+        page(&shown.overview, &shown.suspensions, has_rates)
+            + "\n"
+            + &queue_table(&shown.workers).unwrap_or_default()
     });
     Ok(if shown.overview.verdict == Verdict::Well { Exit::Ok } else { Exit::No })
 }
 
-fn page(overview: &Overview, has_rates: bool) -> String {
+fn page(
+    overview: &Overview,
+    suspensions: &[handfast_client::wire::Suspension],
+    has_rates: bool,
+) -> String {
     let mut page = String::from(match overview.verdict {
         Verdict::Well => "All is well.\n",
         Verdict::Watch => "NOT ALL IS WELL. Handfast goes on trying.\n",
         Verdict::Act => "SOMETHING NEEDS A PERSON.\n",
     });
+    page.push_str(&super::suspensions::lines(suspensions, overview.at_ms));
     let all = &overview.concerns;
     let is_shown = |at: &usize| *at < SHOWN_MAX || all[at - 1].kind != all[*at].kind;
     let shown: Vec<_> = (0..all.len()).filter(is_shown).map(|at| &all[at]).collect();
@@ -162,7 +169,7 @@ fn command(concern: &Concern) -> String {
 }
 
 /// Text as one word of a shell.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     match text.chars().all(|c| c.is_ascii_alphanumeric() || "._-:".contains(c)) {
         true => text.into(),
         false => format!("'{}'", text.replace('\'', r"'\''")),
