@@ -21,7 +21,7 @@ use corrections::Corrections;
 /// The commit of the last release. After a change, renew the listings with
 /// `HANDFAST_BLESS=1 cargo xtask released names`, and empty `released/corrections.txt` and
 /// `released/tests.patch`.
-const RELEASE: &str = "0d7e1a0";
+const RELEASE: &str = "0c9c1e41";
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Part {
