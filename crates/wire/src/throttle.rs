@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-/// How many calls of a step's action may be made, over all runs, versions, workers and nodes. A call
-/// that waits for the limit uses no attempts and no time. Undos are not limited.
+/// How many calls of a step's action may be made, over all runs, versions, workers and nodes. A
+/// call that waits for the limit uses no attempts and no time. Undos are not limited.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]

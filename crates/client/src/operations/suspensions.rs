@@ -9,12 +9,13 @@ use crate::{
 };
 
 impl Handfast {
-    /// Makes the calls of a saga, a step or a resource wait until [`resume_calls`](Self::resume_calls).
-    /// Their attempts and their `within` are not used up meanwhile, but deadlines run on.
+    /// Makes the calls of a saga, a step or a resource wait until
+    /// [`resume_calls`](Self::resume_calls). Their attempts and their `within` are not used up
+    /// meanwhile, but deadlines run on.
     ///
     /// # Errors
-    /// [`Error::NotFound`]: there is no such saga, step or resource. If the node did not answer, the
-    /// calls may be suspended; it is safe to send the request again.
+    /// [`Error::NotFound`]: there is no such saga, step or resource. If the node did not answer,
+    /// the calls may be suspended; it is safe to send the request again.
     pub async fn suspend_calls(&self, request: &SuspensionRequest) -> Result<Suspension, Error> {
         let path = "/v1/suspensions".into();
         let body = Some(json(request));

@@ -74,8 +74,8 @@ impl Call for ChangeTransaction {
 }
 
 impl ForwardedCommand {
-    /// The call that brings this command to the holder. Its response is that of the `ScopedApi` method
-    /// with the command's name.
+    /// The call that brings this command to the holder. Its response is that of the `ScopedApi`
+    /// method with the command's name.
     pub(super) fn to(self, gid: &str, by: &str) -> (To, ChangeTransaction) {
         (To::holder_of(gid), ChangeTransaction { gid: gid.into(), by: by.into(), command: self })
     }

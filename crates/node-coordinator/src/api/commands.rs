@@ -3,8 +3,8 @@
 //!
 //! The machine alone cannot judge every command: it does not know whether the log has lost records
 //! in a restore, or whether a call is queued for a worker. Those checks are made here. The callers
-//! are the request handlers of `ScopedApi` and `Coordinator`; bulk commands also use the queries here
-//! that select a transaction's stuck or lost branches.
+//! are the request handlers of `ScopedApi` and `Coordinator`; bulk commands also use the queries
+//! here that select a transaction's stuck or lost branches.
 
 use std::time::{Duration, Instant};
 

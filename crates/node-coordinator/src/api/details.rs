@@ -61,7 +61,8 @@ impl Api {
 }
 
 impl ScopedApi<'_> {
-    /// Adds a transaction's labels, failures and restarts to its view. One without records has none.
+    /// Adds a transaction's labels, failures and restarts to its view. One without records has
+    /// none.
     pub async fn add_details(self, view: &mut wire::TransactionView) -> Result<(), Problem> {
         let gid = &view.gid;
         self.scope.check_name("gid", gid)?;

@@ -15,7 +15,8 @@ use handfast_wire::{self as wire, join::JoinHeader};
 use super::{scoped::ScopedApi, sessions::AddedSession, transactions::OperatorCommand};
 use crate::model::{Present, Rejected, checks, view};
 
-/// One transaction, as one run of a called service may use it. The methods are those of [`ScopedApi`].
+/// One transaction, as one run of a called service may use it. The methods are those of
+/// [`ScopedApi`].
 pub struct Joined<'a> {
     /// The service's own scope.
     scope: &'a Scope,

@@ -1,6 +1,6 @@
-//! Defines [`ScopedApi`], the handle through which one token uses transactions and resources, and its
-//! checks of access. A *scope* limits a token to some resources, sagas and gid prefixes, so that
-//! teams can share a node.
+//! Defines [`ScopedApi`], the handle through which one token uses transactions and resources, and
+//! its checks of access. A *scope* limits a token to some resources, sagas and gid prefixes, so
+//! that teams can share a node.
 //!
 //! Each request is checked against the scope before it is passed on, and names outside the scope
 //! are removed from its response. For a token without a scope, no transaction has to be looked up

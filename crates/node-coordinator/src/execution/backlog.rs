@@ -155,8 +155,9 @@ impl Execution {
             return;
         }
         let Some(target) = CallTarget::of_run(resource, known, request.branch) else { return };
-        // The time limit of a service's step runs while it waits, so that its caller gets an answer.
-        // That is no use if the step would only pause, or belongs to a backlog that is draining.
+        // The time limit of a service's step runs while it waits, so that its caller gets an
+        // answer. That is no use if the step would only pause, or belongs to a backlog that is
+        // draining.
         if is_service_step {
             let pauses = |plan: &Arc<Plan>| plan.terms.pausing_steps.contains(&request.branch);
             request.waits_without_limit = is_throttled

@@ -1,8 +1,8 @@
 //! Makes the calls that take effect at once: the steps, undos, reservations and deliveries at
 //! services, workers and databases, and the question to a caller's service whether it has
 //! committed. `dispatch` hands each call over, and the call passes its ordered queue, its backlog,
-//! its step's limit and the resource's limits before it is sent. The machine waits for the result, so it gets
-//! exactly one answer for each call, even if the call's task panics or is stopped.
+//! its step's limit and the resource's limits before it is sent. The machine waits for the result,
+//! so it gets exactly one answer for each call, even if the call's task panics or is stopped.
 
 mod failures;
 mod queued;
@@ -167,8 +167,8 @@ impl CallRequest {
         }
     }
 
-    /// Whether an earlier node may have handed this call, or the do of this undo, to a worker. A step
-    /// whose turn has come on this node cannot have been handed out by another.
+    /// Whether an earlier node may have handed this call, or the do of this undo, to a worker. A
+    /// step whose turn has come on this node cannot have been handed out by another.
     fn may_be_running(&self, execution: &Execution) -> bool {
         let is_new = self.verb == Verb::Do && !self.filling.is_repeated();
         execution.runs.table().is_taken_over(self.run) && (!is_new || self.filling.item().is_some())

@@ -2,8 +2,8 @@
 //!
 //! A call that waits here has not been made, so it uses no attempts and none of its `within`. It
 //! keeps the permit of its backlog, so only a few calls of each step wait in memory, and the others
-//! sleep. Calls of services wait in [`waiting_calls`]. A function's call waits in the workers' table,
-//! where the result of an earlier node's attempt can still reach it.
+//! sleep. Calls of services wait in [`waiting_calls`]. A function's call waits in the workers'
+//! table, where the result of an earlier node's attempt can still reach it.
 
 mod borrowing;
 mod lender;

@@ -9,7 +9,7 @@
 //! | [`HeldStart::respond`] | gives a start whose run was restarted the newest try |
 //! | [`HeldStart::begin_or_repeat`] | chooses the version: today's, or that of the repeated run |
 //! | [`HeldStart::plan`] | checks the input, and turns the definition into a transaction |
-//! | the coordinator's `check_and_begin` | refuses what the node cannot take now, and hands the rest to the machine |
+//! | the coordinator's `check_and_begin` | refuses a start while full, or gives it to the machine |
 
 mod forward;
 mod plan;

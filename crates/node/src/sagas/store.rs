@@ -305,8 +305,8 @@ impl Sagas {
     }
 
     /// Stores a version durably, and returns the stored one. Blocks. If the same content is already
-    /// stored, that only changes its limits, and ends a withdrawal. `marked_route` is the prefix of the route whose
-    /// responses are marked.
+    /// stored, that only changes its limits, and ends a withdrawal. `marked_route` is the prefix of
+    /// the route whose responses are marked.
     ///
     /// # Errors
     /// The version is not stored. After [`NotKept::Io`], it may be.

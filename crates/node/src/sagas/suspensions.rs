@@ -29,8 +29,8 @@ impl Definitions {
         Ok(all)
     }
 
-    /// Makes calls wait. When this returns, no further one leaves on any node. A repeat only changes
-    /// the reason.
+    /// Makes calls wait. When this returns, no further one leaves on any node. A repeat only
+    /// changes the reason.
     ///
     /// # Errors
     /// Nothing is suspended. After `not_written` or `bug_here`, it may be.

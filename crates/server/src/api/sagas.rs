@@ -289,7 +289,8 @@ async fn compare(
     request_body = Option<wire::RunRequest>,
     responses(
         (status = 200, description = "Committed.", body = wire::TransactionView),
-        (status = 202, description = "Not known yet: ask at `Location`.", body = wire::TransactionView),
+        (status = 202, description = "Not known yet: ask at `Location`.",
+            body = wire::TransactionView),
         (status = 409, description = "Aborted: finished steps are compensated.",
             body = wire::Problem, content_type = "application/problem+json"),
         (status = 422, description = "The input is invalid. Nothing was run.",

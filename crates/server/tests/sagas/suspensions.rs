@@ -10,7 +10,8 @@ pub const SUSPENDED: &str = "the end of a suspension, which `handfast status` sh
 /// A wait that used any attempt would abort the run.
 pub fn booking() -> Json {
     json!({ "name": "booking", "version": 1, "branches": [
-        { "name": "seat", "resource": "hall", "kind": "step", "do": "POST /seat", "undo": "POST /free" },
+        { "name": "seat", "resource": "hall", "kind": "step", "do": "POST /seat",
+            "undo": "POST /free" },
         { "name": "charge", "resource": "pay", "kind": "step", "do": "POST /charge",
             "undo": "POST /refund", "retry": { "attempts": 1 } },
         { "name": "mail", "resource": "hall", "kind": "deliver", "do": "POST /mail" }] })

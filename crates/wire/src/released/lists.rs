@@ -29,7 +29,9 @@ pub struct TransactionLine {
     pub changed_at_ms: u64,
 }
 
-convert!(TransactionLine <=> ListedTransaction { gid, state, stuck, stuck_at, waiting, resources, saga, changed_at_ms } and { labels, steps, restarted });
+convert!(TransactionLine <=> ListedTransaction {
+    gid, state, stuck, stuck_at, waiting, resources, saga, changed_at_ms
+} and { labels, steps, restarted });
 
 /// The first form of [`TransactionList`], which explains the fields and has more.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,7 +75,9 @@ pub struct ListFilter {
     pub after: Option<String>,
 }
 
-convert!(ListFilter <=> TransactionFilter { state, resource, saga, prefix, error, waiting, limit, after } and { label, since_ms, until_ms });
+convert!(ListFilter <=> TransactionFilter {
+    state, resource, saga, prefix, error, waiting, limit, after
+} and { label, since_ms, until_ms });
 
 /// The first form of [`BulkRequest`], which explains the fields and has more.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

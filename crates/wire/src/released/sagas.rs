@@ -181,4 +181,6 @@ pub struct SagaRuns {
     pub unchecked: Vec<String>,
 }
 
-convert!(SagaRuns <=> RunCounts { name, counted_at_ms, window, versions, unchecked } and { failing_steps });
+convert!(SagaRuns <=> RunCounts {
+    name, counted_at_ms, window, versions, unchecked
+} and { failing_steps });

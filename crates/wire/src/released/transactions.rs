@@ -60,7 +60,10 @@ pub struct BeginTransaction {
     pub branches: Vec<Branch>,
 }
 
-convert!(BeginTransaction <=> TransactionRequest { gid, timeout_ms, timeout, ack, wait, hold, decide, isolation, open, owner, joinable, sessions, deadline_ms, deadline, input, ask, locks, lock_wait_ms, lock_wait, branches } and { labels });
+convert!(BeginTransaction <=> TransactionRequest {
+    gid, timeout_ms, timeout, ack, wait, hold, decide, isolation, open, owner, joinable, sessions,
+    deadline_ms, deadline, input, ask, locks, lock_wait_ms, lock_wait, branches
+} and { labels });
 
 /// The first form of [`TransactionView`], which explains the fields and has more.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -107,4 +110,8 @@ pub struct Transaction {
     pub timeline: Vec<TimelineEntry>,
 }
 
-convert!(Transaction <=> TransactionView { gid, outcome, state, saga, decide, stuck, waiting, past_no_return, reason, decided_at_ms, deadline_at_ms, asking, locks, input, trace_id, joinable, join, sessions, branches, results, timeline } and { labels, step_failures, restart_of, restarted_as });
+convert!(Transaction <=> TransactionView {
+    gid, outcome, state, saga, decide, stuck, waiting, past_no_return, reason, decided_at_ms,
+    deadline_at_ms, asking, locks, input, trace_id, joinable, join, sessions, branches, results,
+    timeline
+} and { labels, step_failures, restart_of, restarted_as });

@@ -1,4 +1,5 @@
-//! The checked labels and times of a list's filter, and whether lines show their current steps. Lists and bulk commands check them here.
+//! The checked labels and times of a list's filter, and whether lines show their current steps.
+//! Lists and bulk commands check them here.
 //!
 //! The log applies the labels and times to its own lines. Lines from other sources, such as memory,
 //! must pass [`ListOptions::selects`], so that a page obeys one filter throughout.

@@ -1,10 +1,10 @@
 //! Decides at the owner of a spread cluster which share may make the next calls of a limited step.
 //! It has no clock and does no I/O, so that a test can try every order of events.
 //!
-//! Nothing is stored. Each share reports how many slots it holds, and which blocks (hash slots) that
-//! count covers. Slots are lent only while the reports of the living shares cover every block. So
-//! after a take-over, the death of a share or the move of a block, nothing is lent until each run's
-//! new holder has counted the functions that may still be running.
+//! Nothing is stored. Each share reports how many slots it holds, and which blocks (hash slots)
+//! that count covers. Slots are lent only while the reports of the living shares cover every block.
+//! So after a take-over, the death of a share or the move of a block, nothing is lent until each
+//! run's new holder has counted the functions that may still be running.
 
 use std::collections::BTreeMap;
 
