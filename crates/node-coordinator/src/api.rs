@@ -24,6 +24,7 @@ mod search;
 pub(super) mod sessions;
 mod signals;
 mod start_terms;
+mod starts;
 mod survey;
 pub(super) mod transactions;
 mod tries;

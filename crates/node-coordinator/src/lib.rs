@@ -51,6 +51,7 @@ pub use self::{
     role::holder_response::{HolderResponse, encode_response},
     telemetry::{
         outcomes::{FailedRun, RecentOutcomes},
+        pending_starts::StartsByVersion,
         positions::RunPosition,
         troubles::WaitingRuns,
     },

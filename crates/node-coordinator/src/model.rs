@@ -19,6 +19,7 @@ mod records;
 mod replies;
 pub(super) mod requests;
 mod responses;
+mod start_chains;
 pub mod start_deliveries;
 pub(super) mod trace_id;
 mod versioned_table;
@@ -45,6 +46,7 @@ pub(crate) use self::{
     replies::unasked,
     requests::{Present, WantedLocks, bad_query, check_outcome, reason_and_caller},
     responses::rules_of as response_rules,
+    start_chains::has_waited_before,
     trace_id::is_made_for,
     versioned_table::{GROWTHS_MAX, VersionedTable},
 };

@@ -8,6 +8,7 @@
 pub(super) mod metrics;
 mod otlp;
 pub(super) mod outcomes;
+pub(super) mod pending_starts;
 pub(super) mod positions;
 mod spans;
 mod stuck_log;

@@ -8,6 +8,7 @@ mod failing_steps;
 #[doc(hidden)]
 pub mod lint;
 mod messages;
+mod pending_starts;
 mod released;
 mod replace;
 mod restart;
@@ -43,6 +44,7 @@ pub(crate) use self::{
     copies::{ObeysCallRules, SagasChanged},
     counts::CountRuns,
     messages::Caused,
+    pending_starts::CountStarts,
     start::{Origin, RunSaga, StartRun},
 };
 pub use self::{

@@ -5,6 +5,7 @@ mod marks;
 mod outages;
 mod restarts;
 mod runs;
+mod starts;
 pub mod suspensions;
 mod unknown_fields;
 mod withdrawals;

@@ -269,6 +269,21 @@ pub struct RunCounts {
     /// first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing_steps: Vec<FailingStep>,
+    /// The versions that open transactions may still start, ascending. A version is in use while it
+    /// is here, or has open runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pending_starts: Vec<PendingStarts>,
+}
+
+/// The open transactions with a start of one version that is not made yet, such as a delayed one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[non_exhaustive]
+pub struct PendingStarts {
+    /// The version that they start.
+    pub version: u32,
+    /// The starting transactions. A token with a scope gets no gids.
+    pub transactions: SomeRuns,
 }
 
 /// The decided runs that are counted: those that changed last, of all versions together.

@@ -2216,6 +2216,14 @@ export type PastHolder = {
   why?: string;
 };
 
+/** The open transactions with a start of one version that is not made yet, such as a delayed one. */
+export type PendingStarts = {
+  /** The starting transactions. A token with a scope gets no gids. */
+  transactions: SomeRuns;
+  /** The version that they start. */
+  version: number;
+};
+
 /** How the result of a step is fetched, once its service has answered that it is in progress. */
 export type Poll = {
   /**
@@ -2898,6 +2906,11 @@ export type SagaRuns = {
   failing_steps?: Array<FailingStep>;
   /** The name of the saga. */
   name: string;
+  /**
+   * The versions that open transactions may still start, ascending. A version is in use while it
+   * is here, or has open runs.
+   */
+  pending_starts?: Array<PendingStarts>;
   /** Which open runs are not counted, because a node of the cluster is away. */
   unchecked?: Array<string>;
   /** All versions, ascending. */
@@ -3930,6 +3943,8 @@ export type WorkerQueue = {
   oldest_waiting_ms: number;
   /** How many of these still run after their timeout. */
   overdue?: number;
+  /** How many open transactions may still start this version. */
+  pending_starts?: number;
   /** Its resource. */
   resource: string;
   /** How many calls workers have now. */

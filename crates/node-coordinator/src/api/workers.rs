@@ -267,10 +267,11 @@ impl Api {
 
     fn own_workers(&self, scope: &Scope) -> WorkerList {
         let mut list = WorkerList::default();
+        let starts = self.telemetry.troubles().pending_starts.within(scope);
         for resource in self.resources.values().filter(|it| scope.has_resource(&it.name)) {
             let Some(workers) = &resource.workers else { continue };
             let asleep = self.execution.queued_functions(&resource.name, scope);
-            workers.list(&resource.name, scope, &asleep, self.runs.table(), &mut list);
+            workers.list(&resource.name, scope, &asleep, &starts, self.runs.table(), &mut list);
         }
         list
     }
@@ -348,6 +349,7 @@ fn merge_lists(lists: impl Iterator<Item = WorkerList>) -> WorkerList {
             all.running += part.running;
             all.overdue += part.overdue;
             all.waiting += part.waiting;
+            all.pending_starts += part.pending_starts;
             all.oldest_waiting_ms = all.oldest_waiting_ms.max(part.oldest_waiting_ms);
         }
     }

@@ -45,7 +45,8 @@ pub struct StartTerms {
     pub version: u32,
     /// Whether another version was the last one then.
     pub is_older: bool,
-    /// The length of the chain of starts that ends with this one.
+    /// The length of the chain of starts that ends with this one. The delivery sets it back to 1 if
+    /// its transaction has waited.
     pub depth: u32,
     /// The scope of the token that has added the start.
     pub scope: Scope,

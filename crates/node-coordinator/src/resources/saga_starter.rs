@@ -11,6 +11,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use handfast_core::{
     id::BranchId,
+    transaction::Index,
     vote::{Ack, Cause, Proof, Refusal, Reply, RetryAfter},
     work::Work,
 };
@@ -29,7 +30,9 @@ use crate::model::{
 };
 
 const ONLY_STARTS: &str = "this resource only starts sagas";
-/// The longest chain of runs that start each other.
+const IF_SAME_WORK: &str = "; if it is the same work, resolve this branch as done, because another \
+                            gid would do it twice";
+/// The longest chain of runs that start each other without a wait.
 const DEPTH_MAX: u32 = 100;
 /// The least pause before a start that has to wait is tried again.
 const PAUSE_MS: u64 = 250;
@@ -47,6 +50,13 @@ pub trait SagaStarter: Send + Sync {
 
     /// The run that a start would begin. The starts of that run are not checked.
     fn check(&self, start: SagaStart) -> BoxFuture<'_, Result<Begin, Problem>>;
+
+    /// Whether a declared wait or delay has come before the delivery `start` of `parent`.
+    fn has_waited<'a>(
+        &'a self,
+        parent: &'a str,
+        start: Index,
+    ) -> BoxFuture<'a, Result<bool, Problem>>;
 
     /// Returns when the log has the run, whatever its outcome.
     fn start(&self, start: SagaStart, trace: Trace) -> BoxFuture<'_, Result<(), Problem>>;
@@ -69,12 +79,18 @@ impl Starts {
     async fn deliver(&self, call: ServiceCall) -> Result<(), Reply> {
         // Recovery delivers before the sagas are open.
         let starter = self.starter().map_err(|problem| retry_later(&problem))?;
-        let start =
+        let mut start =
             SagaStart::of(&call.call, &call.gid).map_err(|problem| reply_for_problem(&problem))?;
+        if start.terms.depth > 1 {
+            let has_waited = starter.has_waited(&call.gid, call.branch.index).await;
+            if has_waited.map_err(|problem| Reply::Unsent(problem.line()))? {
+                start.terms.depth = 1;
+            }
+        }
         if start.terms.depth > DEPTH_MAX {
             return Err(Reply::Broken(format!(
-                "{DEPTH_MAX} runs have started each other, which is the limit; if that is no \
-                 loop, `handfast tx edit` begins a new chain"
+                "{DEPTH_MAX} runs have started each other without a wait or delay, which is the \
+                 limit; if that is no loop, `handfast tx edit` begins a new chain"
             )));
         }
         let context = format!("the run `{}`: ", start.gid);
@@ -83,6 +99,10 @@ impl Starts {
         starter.start(start, trace).await.map_err(|mut problem| {
             problem.hide(&scope);
             problem.wire_mut().detail.insert_str(0, &context);
+            // A stuck delivery shows no cure, and `tx edit` invites a change of the gid.
+            if problem.wire().code == codes::OTHER_CONTENT.name {
+                problem.wire_mut().detail += IF_SAME_WORK;
+            }
             reply_for_problem(&problem)
         })
     }

@@ -213,6 +213,16 @@ impl Runs {
         }
     }
 
+    /// Returns whether [`load`] has ended in time.
+    pub(crate) async fn wait_until_loaded(&self, within: Duration) -> bool {
+        let loaded = async {
+            while self.table.loading.load(Ordering::Acquire) > 0 {
+                tokio::time::sleep(ASK_AGAIN_AFTER).await;
+            }
+        };
+        tokio::time::timeout(within, loaded).await.is_ok()
+    }
+
     /// Moves the clock forward, and returns its time when the timers that are due have fired.
     pub(crate) async fn skip(self: &Arc<Self>, ms: u64) -> Result<u64, Rejected> {
         // Inputs that came before must arm their timers by the old time.

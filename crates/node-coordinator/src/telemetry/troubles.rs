@@ -35,7 +35,7 @@ use handfast_wire::{self as wire, ConcernKind};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::{pattern::pattern, waiting::WaitCounts};
-use super::{positions::Positions, stuck_log};
+use super::{pending_starts::PendingStarts, positions::Positions, stuck_log};
 use crate::model::{functions::without_stack, view};
 pub use waiting::WaitingRuns;
 
@@ -54,6 +54,7 @@ pub struct Troubles {
     table: Mutex<Table>,
     pub waiting: WaitCounts,
     pub(crate) positions: Positions,
+    pub(crate) pending_starts: PendingStarts,
 }
 
 #[derive(Default)]
@@ -124,6 +125,7 @@ impl Troubles {
         let only_waits = saved.known.as_ref().is_some_and(|known| {
             let only_waits = self.waiting.note(gid, known);
             self.positions.note(gid, known, live, is_evicted || only_waits);
+            self.pending_starts.note(gid, known);
             only_waits
         });
         let known = saved.known.as_ref().filter(|known| !known.finished && !only_waits);
@@ -160,6 +162,7 @@ impl Troubles {
     pub(crate) fn forget(&self, gid: &Arc<str>, run: RunId) {
         self.waiting.forget(gid, run);
         self.positions.forget(gid);
+        self.pending_starts.forget(gid);
         self.table.lock().remove(gid);
     }
 

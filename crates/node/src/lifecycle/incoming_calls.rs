@@ -10,8 +10,8 @@ use crate::{
     lifecycle::{node::Node, share::Share},
     operations::{audit::WriteAudit, loss_report::Resume, overview::Measure},
     sagas::{
-        BeginTry, CountRuns, MarkRestarted, ObeysCallRules, RestartRun, RunSaga, SagasChanged,
-        StartRun,
+        BeginTry, CountRuns, CountStarts, MarkRestarted, ObeysCallRules, RestartRun, RunSaga,
+        SagasChanged, StartRun,
     },
 };
 
@@ -49,6 +49,7 @@ impl Share {
             BeginTry::NAME => serve(body, |it: BeginTry| it.at(self.sagas())).await,
             StartRun::NAME => serve(body, |it: StartRun| it.at(self.sagas())).await,
             CountRuns::NAME => serve(body, |it: CountRuns| it.at(coordinator, members)).await,
+            CountStarts::NAME => serve(body, |it: CountStarts| it.at(coordinator, members)).await,
             Resume::NAME => {
                 serve(body, |_: Resume| std::future::ready(Resume::at(coordinator, self.keys())))
                     .await

@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     failing_steps::RunFailures,
+    pending_starts::AllStarts,
     window::{How, Window},
 };
 
@@ -48,6 +49,7 @@ type BySaga<T> = Mutex<HashMap<String, Arc<Shared<T>>>>;
 struct Open {
     at_ms: u64,
     versions: Versions,
+    starts: AllStarts,
     unchecked: Vec<String>,
 }
 
@@ -146,6 +148,7 @@ impl Counts {
         counts.counted_at_ms = open.at_ms;
         counts.window = window.view();
         counts.versions = versions.iter().map(|one| version(one, &open, &window)).collect();
+        counts.pending_starts = versions.iter().filter_map(|one| open.starts.of(one)).collect();
         counts.unchecked.clone_from(&open.unchecked);
         Ok(counts)
     }
@@ -154,7 +157,10 @@ impl Counts {
 impl Open {
     /// Adds up the counts of all coordinators.
     async fn count(coordinator: &Coordinator, scope: Scope) -> Result<Self, Rejected> {
-        let (count, mut open) = (CountRuns { scope }, Self::default());
+        // A start stays pending until its run is stored, so in this order one count has it.
+        let (starts, unchecked) = AllStarts::count(coordinator, &scope).await?;
+        let mut open = Self { starts, unchecked, ..Self::default() };
+        let count = CountRuns { scope };
         let all = coordinator.role().gather(count.clone(), count.count(coordinator)).await?;
         open.unchecked.extend(all.unchecked("open runs"));
         for (saga, runs) in all.found().flatten() {
@@ -256,7 +262,7 @@ fn branches(
 }
 
 /// Names the lowest gids, so that they stay the same from one count to the next.
-fn add_example(runs: &mut wire::SomeRuns, gid: &str) {
+pub(super) fn add_example(runs: &mut wire::SomeRuns, gid: &str) {
     let at = runs.gids.partition_point(|there| there.as_str() < gid);
     if at < GIDS_MAX {
         runs.gids.insert(at, gid.into());

@@ -230,7 +230,7 @@ impl RestartRun {
 }
 
 /// The name and the version of a run's saga.
-fn saga_of(known: &Known) -> Result<(&str, u32), Problem> {
+pub(super) fn saga_of(known: &Known) -> Result<(&str, u32), Problem> {
     let named = known.saga().and_then(|saga| saga.rsplit_once('@'));
     let parsed = named.and_then(|(name, version)| Some((name, version.parse().ok()?)));
     parsed.ok_or_else(|| Problem::new(&codes::BUG_HERE, "the run names no version of a saga"))

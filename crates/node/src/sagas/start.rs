@@ -12,6 +12,7 @@
 //! | the coordinator's `check_and_begin` | refuses a start while full, or gives it to the machine |
 
 mod forward;
+mod other_version;
 mod plan;
 mod version;
 mod with_commit;

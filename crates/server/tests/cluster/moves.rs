@@ -5,12 +5,13 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
+use axum::http::Method;
 use futures_util::future::join_all;
 use handfast_core::share::block;
 use serde_json::{Value as Json, json};
 
 use super::{
-    nodes::{Member, Store},
+    nodes::{Answer, Member, Store},
     pair::is_even,
     under_load,
 };
@@ -108,6 +109,39 @@ async fn waits_go_on_at_one_node_and_their_timers_fire_once() {
     let heard = service.heard();
     let called: BTreeSet<_> = heard.iter().map(|heard| &heard.gid).collect();
     assert_eq!((heard.len(), called.len()), (600, 600));
+    a.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_pending_starts_of_sleeping_transactions_move_with_them() {
+    let Some(store) = Store::new() else { return };
+    let a = first(&store, &[]).await;
+    let pause = json!({ "name": "w", "kind": "wait", "delay_ms": 0 });
+    let saga = json!({ "name": "ship", "version": 1, "branches": [pause] });
+    assert_eq!(a.send(Method::PUT, "/v1/sagas/ship", &[], saga).await.status, 200);
+    let branches = json!([{ "name": "next", "kind": "deliver", "resource": "sagas", "delay": "1d",
+        "do": { "call": "START /ship", "body": { "gid": "{{gid}}-ship" } } }]);
+    // Enough that most of them sleep.
+    let gids: Vec<_> = (0..600).map(|number| format!("t{number}")).collect();
+    for some in gids.chunks(50) {
+        let begin = |gid| a.post(PATH, json!({ "gid": gid, "branches": branches }));
+        assert!(join_all(some.iter().map(begin)).await.iter().all(|it| it.status < 300));
+    }
+    let mut counted_at_ms = Json::Null;
+    let mut count_anew = async || {
+        let is_new_and_whole = |answer: &Answer| {
+            answer.body["counted_at_ms"] != counted_at_ms && answer.body["unchecked"].is_null()
+        };
+        let counts = a.shows("/v1/sagas/ship/runs", is_new_and_whole).await.body;
+        counted_at_ms = counts["counted_at_ms"].clone();
+        counts["pending_starts"][0]["transactions"]["count"].clone()
+    };
+    assert_eq!(count_anew().await, 600);
+    let b = store.node("b", &[]).await;
+    has_even_shares(&a, 2).await;
+    assert_eq!(count_anew().await, 600);
+    b.stop().await;
+    assert_eq!(count_anew().await, 600);
     a.stop().await;
 }
 

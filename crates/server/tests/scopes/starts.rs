@@ -35,3 +35,22 @@ async fn a_start_has_the_scope_of_its_token() {
     teams.until("starter", "/v1/transactions/shop-3-r", |it| it["state"] == "committed").await;
     assert_eq!(teams.service.calls(), ["do POST /go"]);
 }
+
+#[tokio::test]
+async fn a_token_counts_only_the_pending_starts_with_its_prefixes() {
+    let teams = Teams::new().await;
+    let definition = json!({ "name": "shop-ship", "version": 1, "branches": [step("shop")] });
+    teams.ok("root", "PUT /v1/sagas/shop-ship", definition).await;
+    let mut delayed = start("shop-ship", "{{gid}}-r");
+    delayed["delay"] = json!("1d");
+    for gid in ["shop-1", "bank-1"] {
+        teams.ok("root", BEGIN, json!({ "gid": gid, "branches": [delayed] })).await;
+    }
+    for (token, transactions) in [
+        ("root", json!({ "count": 2, "gids": ["bank-1", "shop-1"] })),
+        ("starter", json!({ "count": 1 })),
+    ] {
+        let is_counted = |it: &Json| it["pending_starts"][0]["transactions"] == transactions;
+        teams.until(token, "/v1/sagas/shop-ship/runs", is_counted).await;
+    }
+}

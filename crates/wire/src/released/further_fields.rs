@@ -70,6 +70,8 @@ pub struct DetailedPage {
 pub struct SagaRunsDetails {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing_steps: Vec<FailingStep>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pending_starts: Vec<crate::PendingStarts>,
 }
 
 /// The fields of a start beside those of [`crate::RunSaga`] or [`crate::BeginTransaction`].

@@ -183,4 +183,4 @@ pub struct SagaRuns {
 
 convert!(SagaRuns <=> RunCounts {
     name, counted_at_ms, window, versions, unchecked
-} and { failing_steps });
+} and { failing_steps, pending_starts });

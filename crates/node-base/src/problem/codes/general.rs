@@ -223,7 +223,8 @@ codes! {
         "A transaction with this gid exists, and its branches, `hold`, `decide`, `open`, `owner`, \
          `input` or `ask` differ from this request's; or a branch of that name was added with \
          different content. A gid names one transaction for the retention period (`retention_ms`)."
-        "Use a new gid for a new transaction.";
+        "Read the transaction that has this gid. If it is the same work, use its outcome: under \
+         another gid the work would be done twice. Only different work needs a gid of its own.";
 
     SQL_SYNTAX "sql_syntax" 422 "The database rejects a statement as invalid"
         "The statement has a syntax error, or names an unknown table, column or function."

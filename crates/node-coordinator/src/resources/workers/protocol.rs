@@ -267,6 +267,9 @@ pub struct WorkerQueue {
     pub waiting: usize,
     /// For how long the oldest of these has waited, on this node; 0 if there is none.
     pub oldest_waiting_ms: u64,
+    /// How many open transactions may still start this version.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub pending_starts: usize,
 }
 
 fn is_zero(count: &usize) -> bool {

@@ -12,7 +12,9 @@ use super::{
     RECENT_FAILURES_MAX, Worker, Workers,
     protocol::{WorkerFailure, WorkerLine, WorkerList, WorkerQueue},
 };
-use crate::{model::call_rules::TURN_UNDER_LIMIT, runs::RunTable};
+use crate::{
+    model::call_rules::TURN_UNDER_LIMIT, runs::RunTable, telemetry::pending_starts::StartsByVersion,
+};
 
 impl Workers {
     /// A worker's failures are forgotten with the worker.
@@ -46,6 +48,7 @@ impl Workers {
         resource: &str,
         scope: &Scope,
         asleep: &[(String, usize)],
+        starts: &StartsByVersion,
         runs: &RunTable,
         list: &mut WorkerList,
     ) {
@@ -83,16 +86,22 @@ impl Workers {
         for (saga, count) in asleep {
             queues.entry(saga.as_str()).or_default().waiting += count;
         }
+        let is_shown = |worker: &Worker| {
+            let is_within = |own: &[String]| own.iter().all(|prefix| scope.has_name(prefix));
+            scope.prefixes().is_none() || worker.scope.prefixes().is_some_and(is_within)
+        };
+        for (saga, transactions) in starts {
+            let has_worker = state.workers.values().any(|it| is_shown(it) && it.has(saga));
+            if has_worker || queues.contains_key(saga.as_str()) {
+                queues.entry(saga).or_default().pending_starts = transactions.count as usize;
+            }
+        }
         list.queues.extend(queues.into_iter().map(|(saga, queue)| WorkerQueue {
             resource: resource.into(),
             saga: saga.into(),
             workers: state.workers.values().filter(|worker| worker.has(saga)).count(),
             ..queue
         }));
-        let is_shown = |worker: &Worker| {
-            let is_within = |own: &[String]| own.iter().all(|prefix| scope.has_name(prefix));
-            scope.prefixes().is_none() || worker.scope.prefixes().is_some_and(is_within)
-        };
         let shown = state.workers.iter().filter(|(_, worker)| is_shown(worker));
         list.workers.extend(shown.map(|(name, worker)| WorkerLine {
             running: running.get(&**name).copied().unwrap_or_default(),

@@ -2,6 +2,7 @@
 //!
 //! A request is first tried with the version that it means today, so that a new run costs no
 //! lookup. If that is refused and the gid has a run, it is tried with the version of that run.
+//! A start with a commit also repeats a run of a version that it does not name.
 
 use std::time::Duration;
 
@@ -55,6 +56,14 @@ impl HeldStart<'_> {
             Err(refusal) if refusal.wire().status < 500 => refusal,
             result => return result,
         };
+        if let Some(repeat) = &repeat
+            && Box::pin(self.definitions.version_of_repeated_run(self.start, repeat))
+                .await?
+                .is_some()
+            && let Some(gid) = &gid
+        {
+            return Box::pin(self.follow_if(true, gid, WantedResponse::of(repeat))).await;
+        }
         if let Some(mut repeat) = repeat
             && let Some(first) = self.first_version(&repeat).await?.filter(|first| *first != chosen)
         {
@@ -78,7 +87,8 @@ impl HeldStart<'_> {
         Ok(run.and_then(|(saga, fingerprint)| {
             let number = saga.strip_prefix(&self.start.saga)?.strip_prefix('@')?.parse().ok()?;
             let is_older = fingerprint.ends_with(OLDER_VERSION);
-            let is_meant = request.version.map_or(!is_older, |wanted| wanted == number);
+            let is_meant = matches!(self.start.origin, Origin::Commit(_))
+                || request.version.map_or(!is_older, |wanted| wanted == number);
             is_meant.then_some(ChosenVersion { number: Some(number), is_older })
         }))
     }

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use handfast_core::transaction::Index;
 use handfast_node_base::{
     platform::{backoff::Backoff, cluster::node_calls::Call, context::Unlimited, scope::Scope},
     problem::{Problem, codes},
@@ -70,8 +71,28 @@ impl SagaStarter for Definitions {
             self.within(&terms.scope).find(saga, Some(terms.version))?;
             let mut checked = Start::of_commit(&start, Trace::default())?;
             checked.request.version = Some(terms.version);
-            self.check_start(checked).await
+            let refusal = match self.check_start(checked).await {
+                Err(refusal) if refusal.wire().status < 500 => refusal,
+                result => return result,
+            };
+            // Its caller would conclude that nothing has begun, so a repeat must not be refused.
+            let mut repeat = Start::of_commit(&start, Trace::default())?;
+            let version = self.version_of_repeated_run(&repeat, &repeat.request).await?;
+            if version.is_none_or(|version| self.sagas.version(saga, Some(version)).is_none()) {
+                return Err(refusal);
+            }
+            repeat.request.version = version;
+            self.check_start(repeat).await
         })
+    }
+
+    fn has_waited<'a>(
+        &'a self,
+        parent: &'a str,
+        start: Index,
+    ) -> BoxFuture<'a, Result<bool, Problem>> {
+        let api = self.transactions.coordinator().api();
+        Box::pin(async move { Ok(api.has_waited_before(parent, start).await?) })
     }
 
     fn start(&self, start: SagaStart, trace: Trace) -> BoxFuture<'_, Result<(), Problem>> {
