@@ -40,3 +40,26 @@ it("a start links to its run, whose version may be withdrawn", async ({ open, pa
     await page.getByRole("option", { name }).waitFor({ state: "attached" });
   }
 });
+
+it(
+  "a saga's page names its pending starts",
+  { role: "operate" },
+  async ({ stage, open, page, sees, axe }) => {
+    const mail = { name: "mail", resource: "mail", kind: "deliver", do: "POST /send" };
+    await store(stage, "shipping", 1, mail);
+    await store(stage, "tomorrow", 1, {
+      name: "next",
+      resource: "sagas",
+      kind: "deliver",
+      delay: "1d",
+      do: { call: "START /shipping", body: { gid: "shipping-{{gid}}" } },
+    });
+    await stage.api("POST /v1/sagas/tomorrow:run", { gid: "t-1" });
+    await store(stage, "shipping", 2, mail);
+    await open("/sagas/shipping");
+    await sees("1 open transaction may still start version 1.");
+    await axe();
+    await page.getByRole("button", { name: "Delete" }).click();
+    await page.getByRole("dialog").getByRole("link", { name: "t-1" }).waitFor();
+  },
+);

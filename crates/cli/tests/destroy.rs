@@ -86,6 +86,34 @@ fn a_deleted_saga_finishes_its_runs_and_its_versions_are_not_reused() {
 }
 
 #[test]
+fn a_pending_start_is_shown_wherever_its_version_would_seem_unused() {
+    let node = Node::start();
+    says(&node, &format!("saga apply {}", saga(&node, 1)), 0, "");
+    let start = json!({"name": "next", "kind": "deliver", "resource": "sagas", "delay": "1d",
+        "do": {"call": "START /trip", "body": {"gid": "{{gid}}-trip"}}});
+    let plan = json!({"name": "plan", "version": 1, "branches": [start]});
+    says(&node, &format!("saga apply {}", node.file("p.json", plan.to_string())), 0, "");
+    says(&node, "saga run plan --gid p-1", 0, "");
+    for version in [2, 3] {
+        says(&node, &format!("saga apply {}", saga(&node, version)), 0, "");
+    }
+    let pending = "1 open transaction may still start trip@1 (p-1)";
+    says(&node, "saga status trip", 0, pending);
+    says(&node, "tx ls --saga trip@1 --state open", 0, pending);
+    for line in ["tx ls --saga trip@2 --state open", "saga rm trip@2 --dry-run"] {
+        assert!(!says(&node, line, 0, "").contains("may still start"), "{line}");
+    }
+    for target in ["trip@1", "trip"] {
+        says(&node, &format!("saga rm {target} --dry-run"), 0, pending);
+        let plan = says(&node, &format!("saga rm {target} --dry-run --json"), 0, "");
+        let plan: Value = serde_json::from_str(&plan).unwrap();
+        assert_eq!(plan["name"], "trip");
+        assert_eq!(plan["pending_starts"][0]["transactions"]["count"], 1);
+        says(&node, &format!("saga rm {target}"), 0, pending);
+    }
+}
+
+#[test]
 fn a_version_whose_document_a_crash_has_left_stays_deleted() {
     let mut node = Node::start();
     says(&node, &format!("saga apply {}", saga(&node, 1)), 0, "");

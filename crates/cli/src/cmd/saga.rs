@@ -1,6 +1,7 @@
 //! `handfast saga`: definitions of sagas.
 
 pub(super) mod page;
+pub(super) mod pending_starts;
 mod status;
 mod test;
 
@@ -17,6 +18,7 @@ use handfast_node::sagas::lint;
 use handfast_saga::{Unreadable, definition};
 use serde_json::Value;
 
+use self::pending_starts::{PendingStarts, Removal};
 use super::{client, confirm, file, suspensions, tx};
 use crate::{
     args::{Destroy, Saga, SagaCommand},
@@ -28,6 +30,9 @@ use crate::{
 const WAIT: Duration = Duration::from_secs(60);
 /// How long lint waits for a node.
 const NODE_WITHIN: Duration = Duration::from_secs(2);
+/// What a pending start means for the deletion of its saga, and for the withdrawal of its version.
+const IF_DELETED: &str = "a start of a deleted saga is stuck";
+const IF_WITHDRAWN: &str = "a withdrawal stops no such start, so keep the code of that version";
 
 pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
     let hf = || client(&args.node);
@@ -125,14 +130,19 @@ async fn delete(
     let plan = async {
         let saga = hf.sagas().dry_delete(name).await?;
         let action = format!("delete the saga {name} (versions: {})", versions(&saga));
-        Ok((saga, action))
+        let starts = PendingStarts::count(hf, name, None).await;
+        let action = starts.after_action(action, name, IF_DELETED);
+        Ok((Removal { saga, starts }, action))
     };
     if confirm::proceeds(destroy.confirm, plan, output).await? {
+        // A deleted saga has no counts.
+        let starts = PendingStarts::count(hf, name, None).await;
         let failed = |error| Failure::of_change(error, "the saga was deleted", "handfast saga ls");
         let saga = hf.because(&destroy.reason).sagas().delete(name).await.map_err(failed)?;
         output.data(&saga, |saga| {
             format!("the saga {name} is deleted (versions: {}); its runs go on", versions(saga))
         });
+        starts.warn(name, IF_DELETED, output);
     }
     Ok(Exit::Ok)
 }
@@ -150,7 +160,9 @@ async fn withdraw(
     })?;
     let plan = async {
         let saga = hf.sagas().dry_withdraw(name, version).await?;
-        Ok((saga, format!("withdraw {name}@{version}")))
+        let starts = PendingStarts::count(hf, name, Some(version)).await;
+        let action = starts.after_action(format!("withdraw {name}@{version}"), name, IF_WITHDRAWN);
+        Ok((Removal { saga, starts }, action))
     };
     if confirm::proceeds(destroy.confirm, plan, output).await? {
         let failed = |error| Failure::of_change(error, "it was withdrawn", "handfast saga ls");
@@ -162,6 +174,7 @@ async fn withdraw(
             text = format!("{text}, and starts by name get version {}", last.definition.version);
         }
         output.data(&saga, |_| text.clone());
+        PendingStarts::count(hf, name, Some(version)).await.warn(name, IF_WITHDRAWN, output);
     }
     Ok(Exit::Ok)
 }

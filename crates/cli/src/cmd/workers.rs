@@ -62,17 +62,21 @@ fn failure_table(workers: &[WorkerLine]) -> Option<String> {
 
 /// The workers and calls of each version of a saga, if there are any.
 pub fn queue_table(queues: &[WorkerQueue]) -> Option<String> {
+    let has_starts = queues.iter().any(|queue| queue.pending_starts > 0);
     let row = |queue: &WorkerQueue| {
-        vec![
+        let mut row = vec![
             queue.saga.clone(),
             queue.resource.clone(),
             if queue.workers == 0 { "NONE".into() } else { queue.workers.to_string() },
             running_cell(queue.running, queue.overdue),
             queue.waiting.to_string(),
             if queue.waiting == 0 { "-".into() } else { span(queue.oldest_waiting_ms) },
-        ]
+        ];
+        row.extend(has_starts.then(|| queue.pending_starts.to_string()));
+        row
     };
-    let head = ["SAGA", "RESOURCE", "WORKERS", "RUNNING", "WAITING", "LONGEST WAIT"];
+    let mut head = vec!["SAGA", "RESOURCE", "WORKERS", "RUNNING", "WAITING", "LONGEST WAIT"];
+    head.extend(has_starts.then_some("PENDING STARTS"));
     (!queues.is_empty()).then(|| table(&head, &queues.iter().map(row).collect::<Vec<_>>()))
 }
 

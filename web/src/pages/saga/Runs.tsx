@@ -29,6 +29,7 @@ import {
 import { Graph } from "../../ui/Graph";
 import { orderOf, targetLine, termsOf } from "./branches";
 import { FailingSteps } from "./FailingSteps";
+import { PendingStarts } from "./PendingStarts";
 import { share, totals } from "./totals";
 
 /** The height of a box without counts, and of each count. */
@@ -331,6 +332,7 @@ export function Runs({ definition, live }: { definition: SagaDefinition; live: L
         </Notice>
       )}
       {live.data && <OtherVersions all={live.data} shown={version} />}
+      {live.data && <PendingStarts all={live.data} />}
       {runs && <Figures saga={versionOf(definition)} runs={runs} />}
       <Card
         title="Branches"

@@ -62,7 +62,8 @@ function Outcome({ starter: { gid, attempt, reset } }: { starter: Starter }) {
   if (code === "other_content") {
     return (
       <Notice tone="warn" title="This gid is taken" actions={renew}>
-        {link} exists with another input or version. Nothing new has started.
+        {link} exists with another input or version. Nothing new has started. Read it first: if it
+        is the same work, a new gid does that work twice.
       </Notice>
     );
   }

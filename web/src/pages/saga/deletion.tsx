@@ -1,7 +1,8 @@
 /** The action that deletes a saga. */
 import { type Action, words } from "../../actions";
-import { path, request, type SagaLine } from "../../api";
+import { path, request, type SagaLine, type SagaRuns } from "../../api";
 import { href, navigate } from "../../router";
+import { PendingStarts } from "./PendingStarts";
 
 /** Deletes all versions of the saga `name`. */
 export function deletion(name: string): Action {
@@ -13,9 +14,15 @@ export function deletion(name: string): Action {
     reason: "optional",
     preview: async ({ signal }) => {
       const { versions } = await request<SagaLine>("DELETE", `${address}?dry_run=true`, { signal });
+      const runs = await request<SagaRuns>("GET", `${address}/runs`, { signal });
       return {
         body: (
-          <p>These versions are deleted: {versions.join(", ")}. Runs go on and stay readable.</p>
+          <>
+            <p>These versions are deleted: {versions.join(", ")}. Runs go on and stay readable.</p>
+            <PendingStarts all={runs} />
+            {runs.pending_starts && <p>A start of a deleted saga is stuck.</p>}
+            {runs.unchecked && <p>Not counted: {runs.unchecked.join("; ")}.</p>}
+          </>
         ),
         warning: "This cannot be undone, and the version numbers cannot be used again.",
       };

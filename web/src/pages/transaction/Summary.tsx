@@ -50,7 +50,7 @@ function Reason({ tx, reason }: { tx: Transaction; reason: AbortReason }) {
       </p>
       {stack && <Code block text={stack} />}
       {reason.cure && <Cure text={reason.cure} />}
-      {reason.retryable && !tx.restarted_as && (
+      {reason.retryable && !tx.restarted_as && tx.state !== "mixed" && (
         <p class="muted">
           <Sentence text={tx.saga ? RESTART_HINT : "The same work may succeed under a new gid."} />
         </p>

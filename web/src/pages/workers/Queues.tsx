@@ -36,6 +36,12 @@ const COLUMNS: Column<WorkerQueue>[] = [
     align: "right",
     cell: ({ waiting, oldest_waiting_ms: ms }) => (waiting === 0 ? "–" : duration(ms)),
   },
+  {
+    title: "Pending starts",
+    align: "right",
+    optional: true,
+    cell: ({ pending_starts: starts }) => (starts ? count(starts) : "–"),
+  },
 ];
 
 /** The workers and calls of each version of a saga. */

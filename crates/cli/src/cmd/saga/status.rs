@@ -6,12 +6,13 @@ use handfast_client::wire::{
     BranchRuns, FailingStep, RunCounts, RunFailure, RunsWindow, VersionRuns,
 };
 
+use super::pending_starts;
 use crate::{
     cmd::tx::step_name,
     output::{table, utc},
 };
 
-/// Shows the last version, and each other one that has runs.
+/// Shows the last version, and each other one that has runs or pending starts.
 pub fn text(runs: &RunCounts) -> String {
     let mut text = String::new();
     for what in &runs.unchecked {
@@ -19,7 +20,8 @@ pub fn text(runs: &RunCounts) -> String {
     }
     for (age, version) in runs.versions.iter().rev().enumerate() {
         let VersionRuns { version: number, open, stuck, committed, aborted, mixed, .. } = version;
-        if age > 0 && open + committed + aborted + mixed == 0 {
+        let starts = runs.pending_starts.iter().find(|starts| starts.version == *number);
+        if age > 0 && open + committed + aborted + mixed == 0 && starts.is_none() {
             continue;
         }
         let _ = write!(text, "{} {number}: {open} open, {stuck} of them stuck", runs.name);
@@ -27,6 +29,9 @@ pub fn text(runs: &RunCounts) -> String {
             0 => writeln!(text),
             waiting => writeln!(text, ", {waiting} waiting"),
         };
+        if let Some(starts) = starts {
+            let _ = writeln!(text, "Pending starts: {}", pending_starts::line(&runs.name, starts));
+        }
         let _ = writeln!(text, "Decided: {committed} commit, {aborted} abort, {mixed} mixed\n");
         let _ = writeln!(text, "{}", branches(&version.branches));
         if !version.failures.is_empty() {

@@ -8,6 +8,7 @@ use handfast_client::{
 use super::show::{self, details};
 use crate::{
     args::Filter,
+    cmd::saga::pending_starts::PendingStarts,
     exit::{Exit, Failure},
     output::{Output, clean, now_ms, relative, table},
 };
@@ -35,8 +36,18 @@ pub async fn run(
     wanted: Option<u32>,
     output: &Output,
 ) -> Result<Exit, Failure> {
+    let saga = filter.saga.clone().filter(|_| filter.state.as_deref() == Some("open"));
     let page = pages(hf, filter, wanted).await?;
     output.data(&page, |page| lines(&page.transactions));
+    // An empty list would pass for a version that has drained.
+    if let Some(saga) = saga.filter(|_| page.transactions.is_empty()) {
+        let (name, version) = match saga.split_once('@') {
+            Some((name, version)) => (name, version.parse().ok()),
+            None => (saga.as_str(), None),
+        };
+        let starts = PendingStarts::count(hf, name, version).await;
+        starts.warn(name, "that version is still in use", output);
+    }
     if page.next.is_some() {
         output.talk("there are more: use --all or a larger --limit");
     }
