@@ -94,6 +94,8 @@ def function(hook: str, place: Json, branch: Json) -> Any:
         await fall_sick(told)
         if "pause" in told:
             await done(http().get(told["pause"]))
+        if "retry_later_ms" in told:
+            raise handfast.RetryLater(told["retry_later_ms"] / 1000)
         if "refuse" in told:
             raise handfast.Refused(told["refuse"])
         if told.get("fail"):

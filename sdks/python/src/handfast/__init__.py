@@ -23,6 +23,7 @@ from .errors import (
     NotHandfast,
     Paused,
     ProblemError,
+    RetryLater,
     TooLate,
     Unknown,
     Unreachable,
@@ -38,6 +39,7 @@ from .run import AsyncRun, Run
 from .saga import Saga
 from .template import Template, TemplateWarning, literal
 from .transaction import AsyncOutbox, AsyncTransaction, Outbox, Transaction
+from .wire import StepLimit
 from .worker import AsyncWorker, Worker
 
 __all__ = [
@@ -88,11 +90,13 @@ __all__ = [
     "ReadModel",
     "Refused",
     "Repository",
+    "RetryLater",
     "Run",
     "Saga",
     "Snapshot",
     "Snapshots",
     "Started",
+    "StepLimit",
     "Template",
     "TemplateWarning",
     "TooLate",

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+import math
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, NamedTuple
+
+from ._fields.durations import to_seconds
 
 if TYPE_CHECKING:
     from .wire import BranchView, Problem, Transaction
+
+# The node shortens a long wait, but cannot read every number.
+_RETRY_AFTER_SECONDS_MAX = 2**32
 
 
 class _Picklable(Exception):
@@ -170,6 +177,26 @@ class LockLost(_Picklable):
         super().__init__(f"the lock `{lock}` is lost: {why}")
         self.lock = lock
         self.why = why
+
+
+class RetryLater(_Picklable):
+    """Raise it in a step, undo or delivery to be called again, no sooner than `after`.
+
+    `after` is seconds, a `timedelta`, or a text such as `"30s"`; the node keeps it between 100 ms
+    and 5 minutes. A step uses no attempt for it, but the wait counts against its `within`.
+    The function's database transaction is rolled back.
+    """
+
+    def __init__(self, after: float | timedelta | str, message: str = "") -> None:
+        self.after = to_seconds(after, "after")
+        """In seconds."""
+        if math.isinf(self.after):
+            raise ValueError("`after` is infinite: give the time until the next call")
+        super().__init__(message or f"call again after {self.after:g} s")
+
+    @property
+    def _after_ms(self) -> int:
+        return round(min(self.after, _RETRY_AFTER_SECONDS_MAX) * 1000)
 
 
 class Unreachable(HandfastError):

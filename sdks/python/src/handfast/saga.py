@@ -147,9 +147,11 @@ class _Declares:
         self._declare = functools.partial(saga._declare, kind)
 
     @overload
-    def __call__(self, work: Callable[P, T], /, **options: Any) -> Step[P, T]: ...
+    def __call__(
+        self, work: Callable[P, T], /, *, limit: wire.StepLimit | None = None, **options: Any
+    ) -> Step[P, T]: ...
     @overload
-    def __call__(self, /, **options: Any) -> _Decorator: ...
+    def __call__(self, /, *, limit: wire.StepLimit | None = None, **options: Any) -> _Decorator: ...
     def __call__(self, work: Callable[..., Any] | None = None, /, **options: Any) -> Any:
         declare = functools.partial(self._declare, **options)
         return declare if work is None else declare(work)
@@ -161,7 +163,9 @@ class Saga(Adds[None]):
     A function takes what it needs by the names of its parameters: `input`, `db`, `key`, `gid`,
     `call`, `item`, `index`, `reason`, and the output of any earlier branch. Its decorator takes
     `name`, `timeout`, `database`, `on_exhausted`, and the options of `step` or `deliver`.
-    With `concurrency`, one worker runs the function at most so many times at once.
+    With `concurrency`, one worker runs the function at most so many times at once. For a limit
+    over all workers, use `limit={"concurrency": 3, "rate": "5/s"}`, with either field or both.
+    Neither needs a new version when it changes.
 
     The methods of `Branches` add waits, SQL steps and calls to other services. Their plain strings
     are always text.

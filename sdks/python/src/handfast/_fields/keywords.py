@@ -17,6 +17,7 @@ _INNER = {
     "retry": wire.Retry.__annotations__,
     "undo_retry": wire.Retry.__annotations__,
     "poll": wire.Poll.__annotations__,
+    "limit": wire.StepLimit.__annotations__,
     "defaults": wire.Defaults.__annotations__,
 }
 # For these, the keyword with the nearest spelling means something else.
@@ -35,6 +36,9 @@ def check(
         if name in ("retry", "undo_retry") and type(value) is int and value:
             cure = f'write `{name}={{"attempts": {value}}}`'
             raise TypeError(f"`{name}` of {place} is a dictionary: {cure}")
+        if name == "limit" and type(value) in (int, str):
+            field = f'"rate": "{value}"' if isinstance(value, str) else f'"concurrency": {value}'
+            raise TypeError(f"`limit` of {place} is a dictionary: write `limit={{{field}}}`")
         if name in _INNER and isinstance(value, Mapping):
             check(value, _INNER[name], f"`{name}` of {place}")
 

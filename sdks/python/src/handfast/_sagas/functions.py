@@ -17,6 +17,7 @@ from .._db.connection import resolved
 from .._frozen import nothing
 from .._local.watch import Misuse
 from ..barrier import LATER, Refused
+from ..errors import RetryLater
 from ..template import Template
 from . import defaults, losses, outputs, returned, values
 
@@ -189,11 +190,13 @@ class Function:
         try:
             result = self.work(**arguments)
             return await resolved(result)
-        except Refused:
+        except (Refused, RetryLater):
             raise
         except Exception as error:
             if refusal := returned.refusal_in(error):
                 raise refusal from None
+            if later := returned.retry_later_in(error):
+                raise later from None
             has_no_loop = inspect.iscoroutine(result) and not self.is_async
             if has_no_loop and isinstance(error, RuntimeError):
                 raise Misuse(

@@ -3,13 +3,28 @@
 from __future__ import annotations
 
 from ..barrier import Refused
+from ..errors import RetryLater
 
 
 def refusal_in(error: BaseException) -> Refused | None:
     """The first refusal of a group, as `asyncio.TaskGroup` raises it, that has only refusals."""
     if isinstance(error, Refused):
         return error
-    if not any(kind.__name__ == "BaseExceptionGroup" for kind in type(error).__mro__):
+    if not _is_group(error):
         return None
     refusals = [*map(refusal_in, getattr(error, "exceptions", [None]))]
     return None if None in refusals else refusals[0]
+
+
+def retry_later_in(error: BaseException) -> RetryLater | None:
+    """The longest wait of a group that has only `RetryLater`."""
+    if isinstance(error, RetryLater):
+        return error
+    if not _is_group(error):
+        return None
+    found = [*map(retry_later_in, getattr(error, "exceptions", [None]))]
+    return None if None in found else max(filter(None, found), key=lambda one: one.after)
+
+
+def _is_group(error: BaseException) -> bool:
+    return any(kind.__name__ == "BaseExceptionGroup" for kind in type(error).__mro__)

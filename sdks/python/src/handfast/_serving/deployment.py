@@ -4,17 +4,32 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from .. import wire
 from .._fields.event_ids import has_generated_id
 from .._fields.starts import started_saga
-from .._link.node_calls import Link, escape
-from ..errors import BadRequest, MissingHandlers, NotFound, NotHandfast, OpenRuns, ProblemError
+from .._link.node_calls import Link, escape, present
+from ..errors import (
+    BadRequest,
+    Forbidden,
+    MissingHandlers,
+    NotFound,
+    NotHandfast,
+    OpenRuns,
+    ProblemError,
+)
 from ..saga import Saga
 
 _log = logging.getLogger("handfast")
 _GIDS_MAX = 5
+
+
+class _Match(NamedTuple):
+    """A definition that the node takes for its stored version. Only their limits can differ."""
+
+    sent: wire.SagaDefinition
+    stored: wire.SagaDefinition
 
 
 async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> list[OpenRuns]:
@@ -31,12 +46,16 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
     resources: list[wire.Resource] = await link.json("GET", "/v1/resources")
     known = {resource["name"] for resource in resources}
     to_store: list[Saga] = []
+    changed_limits: list[tuple[Saga, wire.SagaDefinition]] = []
     for saga in sagas:
         is_stored = (saga.name, saga.version) in stored
         # A token may run a stored saga without seeing its resources.
         _check_resources(saga, known, is_certain=not (is_stored and link.has_token))
-        if not is_stored or await _needs_replacing(link, saga):
+        match = await _match_stored(link, saga) if is_stored else None
+        if match is None:
             to_store.append(saga)
+        elif _limits_in(match.sent) != _limits_in(match.stored):
+            changed_limits.append((saga, match.sent))
     missing: list[OpenRuns] = []
     elsewhere: list[OpenRuns] = []
     for name, version in sorted(stored - {(saga.name, saga.version) for saga in sagas}):
@@ -53,7 +72,9 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
     for runs in elsewhere:
         _log.warning("%s; other instances must serve them", runs)
     for saga in to_store:
-        await _store(link, saga)
+        await _store(link, saga, saga.definition())
+    for saga, definition in changed_limits:
+        await _store_limits(link, saga, definition)
     return elsewhere
 
 
@@ -74,34 +95,60 @@ def _check_resources(saga: Saga, known: set[str], *, is_certain: bool) -> None:
         raise BadRequest(cast(wire.Problem, {**problem, "detail": detail, "cure": cure}), 422)
 
 
-async def _needs_replacing(link: Link, saga: Saga) -> bool:
-    """Raises if the stored version has other content, unless the node is for development."""
+async def _match_stored(link: Link, saga: Saga) -> _Match | None:
+    """Raises if the stored version has other content, or gives `None` on a node for development."""
     try:
-        await _compare(link, saga, {})
+        return await _compare(link, saga, {})
     except BadRequest as error:
         if error.code != "saga_version_taken":
             raise
         if await _is_for_development(link):
-            return True
+            return None
         if not (branches := await _with_stored_event_ids(link, saga)):
             raise
-        await _compare(link, saga, {"branches": branches})
+        match = await _compare(link, saga, {"branches": branches})
         _log.warning(
             "`%s` is stored with one event id for all its runs, so only the first run can append "
             "that event: raise the saga's version, and each run has its own id",
             saga,
         )
-    return False
+        return match
 
 
-async def _compare(link: Link, saga: Saga, changes: Mapping[str, Any]) -> None:
+async def _compare(link: Link, saga: Saga, changes: Mapping[str, Any]) -> _Match:
     path = f"/v1/sagas/{escape(saga.name)}:compare"
+
+    async def send(definition: wire.SagaDefinition) -> _Match:
+        sent = cast(wire.SagaDefinition, {**definition, **changes})
+        stored: wire.Saga = await link.json("POST", path, sent)
+        return _Match(sent, stored["definition"])
+
     try:
-        await link.json("POST", path, {**saga.definition(), **changes})
+        return await send(saga.definition())
     except BadRequest as error:
         if error.code != "saga_version_taken" or not (earlier := saga._earlier_definition()):
             raise
-        await link.json("POST", path, {**earlier, **changes})
+        return await send(earlier)
+
+
+def _limits_in(definition: wire.SagaDefinition) -> dict[str, dict[str, Any]]:
+    """By the names of their steps. The node returns a branch's limit in `defaults`."""
+    steps = (definition.get("defaults") or {}).get("steps") or {}
+    limits = [(name, options.get("limit")) for name, options in steps.items()]
+    limits += [(branch["name"], branch.get("limit")) for branch in definition["branches"]]
+    return {name: present(**limit) for name, limit in limits if limit is not None}
+
+
+async def _store_limits(link: Link, saga: Saga, definition: wire.SagaDefinition) -> None:
+    try:
+        await _store(link, saga, definition)
+    except Forbidden:
+        # Otherwise an operator who changes a limit would keep such processes from starting.
+        _log.warning(
+            "`%s` is stored with another `limit`, which stays in force: to change it, apply the "
+            "saga with a token that has the role `operate`",
+            saga,
+        )
 
 
 async def _is_for_development(link: Link) -> bool:
@@ -132,9 +179,9 @@ async def _with_stored_event_ids(link: Link, saga: Saga) -> list[wire.Branch] | 
     return branches
 
 
-async def _store(link: Link, saga: Saga) -> None:
+async def _store(link: Link, saga: Saga, definition: wire.SagaDefinition) -> None:
     path = f"/v1/sagas/{escape(saga.name)}"
-    stored: wire.Saga = await link.json("PUT", path, saga.definition(), headers=saga._headers())
+    stored: wire.Saga = await link.json("PUT", path, definition, headers=saga._headers())
     for finding in stored.get("findings", []):
         branch = f", branch `{finding['branch']}`" if "branch" in finding else ""
         cure = f" (better: {finding['better']})" if "better" in finding else ""

@@ -28,7 +28,7 @@ from .._serving.call_hook import CallHook, around
 from .._serving.database import GuardedWork, run_behind_barrier, run_outside_barrier
 from .._serving.guards import watch_other_connections
 from .._warnings import warn
-from ..errors import OpenRuns, TooLate
+from ..errors import OpenRuns, RetryLater, TooLate
 from ..saga import Saga, Step
 from ..signature import BadSignature, Secrets, Verifier
 from . import responses
@@ -99,6 +99,8 @@ class BaseSteps:
             return call
         try:
             return responses.of_result(self._run(call, work))
+        except RetryLater as later:
+            return responses.retry_later(call, request.path, later)
         except Exception as error:
             return responses.failed(call, request.path, error)
 
@@ -109,6 +111,8 @@ class BaseSteps:
             return call
         try:
             return responses.of_result(await self._run_async(call, work))
+        except RetryLater as later:
+            return responses.retry_later(call, request.path, later)
         except Exception as error:
             return responses.failed(call, request.path, error)
 
@@ -133,7 +137,8 @@ class BaseSteps:
         return settled
 
     def register(self, hf: Handfast, *, ignore: Sequence[str] = ()) -> list[OpenRuns]:
-        """Call it at start-up: it stores the definitions of the mounted sagas that are missing.
+        """Call it at start-up: it stores the definitions of the mounted sagas that are missing,
+        and each `limit` that has changed.
 
         Raises `BadRequest` with `saga_version_taken` if one is stored with other content, and
         `MissingHandlers` if open runs need a version that is not mounted, unless `ignore` has
@@ -211,6 +216,8 @@ class BaseSteps:
             return responses.of_result(await self._run_guarded(call, source, work))
         except InProgress:
             return responses.in_progress()
+        except RetryLater as later:
+            return responses.retry_later(call, path, later)
         except Exception as error:
             return responses.failed(call, path, error, step._functions[call.kind].reported_name)
 

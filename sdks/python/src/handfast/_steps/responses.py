@@ -9,6 +9,7 @@ from .._call import Call
 from .._http import Response, problem
 from .._local.watch import Misuse
 from ..barrier import BarrierError, Settled
+from ..errors import RetryLater
 
 _log = logging.getLogger("handfast")
 
@@ -69,8 +70,19 @@ def in_progress() -> Response:
     return _too_early("in-progress", "in_progress", "The step is running.", detail, cure)
 
 
-def _too_early(answer: str, code: str, title: str, detail: str, cure: str) -> Response:
+def retry_later(call: Call, path: str, later: RetryLater) -> Response:
+    """With `not-started`, an abort would skip the undo of what the function has done so far."""
+    text = "the %s of %s asks to be called later (gid %s, branch %s, attempt %d): %s"
+    _log.info(text, call.kind, path, call.gid, call.branch, call.attempt, later)
+    title, detail = "The function cannot run now.", f"the {call.kind} has raised RetryLater"
+    cure = "Call again after the time in Retry-After."
+    return _too_early("in-progress", "retry_later", title, detail, cure, later._after_ms)
+
+
+def _too_early(
+    answer: str, code: str, title: str, detail: str, cure: str, after_ms: int = 500
+) -> Response:
     # 404 would make the branch stuck, 429 slow down all calls, and 503 use up an attempt.
     response = problem(425, code, title, detail, cure, retryable=True)
-    response.headers.append(("retry-after", "0.5"))
+    response.headers.append(("retry-after", str(after_ms / 1000).removesuffix(".0")))
     return _marked(response, answer)

@@ -18,6 +18,7 @@ from .._sagas.values import OMITTED, is_omitted
 from .._serving.call_hook import CallHook, around
 from .._serving.database import is_scoped_session, run_behind_barrier, run_outside_barrier
 from .._serving.guards import watch_other_connections
+from ..errors import RetryLater
 from ..saga import Saga, Step
 from . import results
 from .attempt import Attempt
@@ -113,6 +114,9 @@ class Functions:
             raise RuntimeError("the worker's `context` has suppressed the function's error")
         except GeneratorExit:
             raise
+        except RetryLater as later:
+            attempt.log(logging.INFO, f"asks to be called later: {later}")
+            return results.retry_later(later)
         except BaseException as error:
             if reason := attempt.cancellation.reason:
                 attempt.log(logging.WARNING, f"was cancelled: {reason}", error)

@@ -11,7 +11,7 @@ import secrets
 import socket
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any
 
 import httpx
@@ -28,6 +28,8 @@ PAUSE_MAX = 0.5
 # The time for a response, beside the node's own wait, even if leases are very short.
 _RESPONSE_SECONDS_MIN = 5.0
 _REFUSALS = (400, 403, 404, 405, 413, 422)
+# The fields of a result that an older node refuses, with the flags by which a node asks for them.
+_FLAGS_OF_NEWER_FIELDS = {"function": "takes_function_names", "retry_after_ms": "takes_retry_after"}
 
 
 class ReportRefused(Exception):
@@ -44,7 +46,7 @@ class Polls:
         names = sorted({*map(str, sagas)})
         self._identity = {"worker": self._name, "sagas": names, "capacity": capacity}
         self.lease_ms = 10_000
-        self._takes_function_names = False
+        self._refused_fields = {*_FLAGS_OF_NEWER_FIELDS}
         self._renewed_at: float | None = None
         self._responded_at = -math.inf
         self._is_away, self._away_lock = False, threading.Lock()
@@ -118,15 +120,14 @@ class Polls:
     def report(
         self, results: list[dict[str, Any]], *, is_stopping: bool
     ) -> wire.WorkerOrders | None:
-        fields = {"results": results, "take": 0, "wait_ms": 0, "stopping": is_stopping}
-        if not any("function" in result for result in results):
-            return self._send(fields)
-        if self._takes_function_names:
-            # An older node, which refuses the names, may have taken over since the last response.
+        fields = {"take": 0, "wait_ms": 0, "stopping": is_stopping}
+        full = _without(self._refused_fields, results)
+        plain = _without(_FLAGS_OF_NEWER_FIELDS, results)
+        if full != plain:
+            # An older node may have taken over since the last response.
             with contextlib.suppress(ReportRefused):
-                return self._send(fields)
-        unnamed = [{key: one[key] for key in one if key != "function"} for one in results]
-        return self._send({**fields, "results": unnamed})
+                return self._send({"results": full, **fields})
+        return self._send({"results": plain, **fields})
 
     def note_failure(self, error: Exception) -> None:
         """Logs only the first failure of a series."""
@@ -157,12 +158,18 @@ class Polls:
                 raise
             self.note_failure(error)
             return None
-        self._takes_function_names = response.get("takes_function_names", False)
+        self._refused_fields = {
+            field for field, flag in _FLAGS_OF_NEWER_FIELDS.items() if not response.get(flag)
+        }
         with self._away_lock:
             if self._is_away:
                 _log.info("the worker %s has reached the node", self._name)
             self._is_away = False
         return response
+
+
+def _without(fields: Collection[str], results: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    return [{key: one[key] for key in one if key not in fields} for one in results]
 
 
 def _by_step(counts: dict[str, int]) -> dict[str, Any]:

@@ -12,6 +12,7 @@ from typing import Any
 from .. import json
 from .._sagas.values import OMITTED
 from ..barrier import BarrierError, Settled
+from ..errors import RetryLater
 
 Result = dict[str, Any]
 
@@ -54,6 +55,12 @@ def failed(error: BaseException, cancelled_for: str | None = None) -> Result:
     message = _cut(message, _MESSAGE_BYTES_MAX)
     stack = _stack(error, _EXCEPTION_BYTES_MAX - len((kind + message).encode()))
     return {"outcome": "failed", "exception": {"type": kind, "message": message, "stack": stack}}
+
+
+def retry_later(later: RetryLater) -> Result:
+    message = _cut(_message(later), _MESSAGE_BYTES_MAX)
+    exception = {"type": _cut(type(later).__name__, _TYPE_BYTES_MAX), "message": message}
+    return {"outcome": "failed", "exception": exception, "retry_after_ms": later._after_ms}
 
 
 def substitute(result: Result, why: str) -> Result | None:

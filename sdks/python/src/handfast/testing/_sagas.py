@@ -130,8 +130,9 @@ class SagaTest:
         """Makes a step, undo or delivery raise `error`: always, or so many `times`.
 
         `function` is the function, or its name as in `calls`, which stands for all of that name.
-        `Refused` refuses, and any other error is an unknown result. With `after_work`, the function
-        runs first, so that its outside effects happen.
+        `Refused` refuses, `RetryLater` makes a wait that `settle` skips, and any other error is an
+        unknown result. With `after_work`, the function runs first, so that its outside effects
+        happen.
         """
         work = function._functions["do"].work if isinstance(function, Step) else function
         steps = [step for saga in self._sagas for step in saga._steps.values()]
