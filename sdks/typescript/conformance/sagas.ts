@@ -11,6 +11,7 @@ import {
   LATER,
   type Pool,
   Refusal,
+  RetryLater,
   type SagaCall,
   type Worker,
   barrier,
@@ -46,6 +47,7 @@ interface Instruction {
   exit?: boolean;
   await_run?: string;
   pause?: string;
+  retry_later_ms?: number;
   refuse?: unknown;
   fail?: boolean;
   status?: number;
@@ -66,6 +68,7 @@ function hooked(hf: Handfast, hook: string, about: object) {
     if (told.exit) process.exit(1);
     if (told.await_run) await hf.wait(told.await_run, { timeoutMs: Infinity });
     if (told.pause) await (await fetch(told.pause)).text();
+    if (told.retry_later_ms !== undefined) throw new RetryLater(told.retry_later_ms);
     if ("refuse" in told) throw new Refusal(told.refuse);
     if (told.fail) throw failure(told.status);
     return told.later ? LATER : told.output;

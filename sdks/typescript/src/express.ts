@@ -18,6 +18,7 @@ import { makeSteps, type StepOptions, type Steps } from "./handlers/steps.js";
 import type { CalledTransaction, StartsSagas } from "./blocks/transaction.js";
 
 export { LATER, Refusal } from "./handlers/answers.js";
+export { RetryLater } from "./handlers/retry-later.js";
 export { runOf } from "./keys/keys.js";
 export { keepBody } from "./node/request.js";
 

@@ -1,6 +1,7 @@
 /** What a service needs in any framework. */
 
 export { LATER, Refusal } from "./handlers/answers.js";
+export { RetryLater } from "./handlers/retry-later.js";
 export * as barrier from "./barrier.js";
 export { BarrierError } from "./barrier.js";
 export { BadCall, type CallKind, readCall, type ServiceCall } from "./call.js";

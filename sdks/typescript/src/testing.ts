@@ -9,6 +9,7 @@ import { createInterface } from "node:readline";
 
 import { Backoff } from "./link/backoff.js";
 import { Handfast } from "./client.js";
+import { RetryLater } from "./handlers/retry-later.js";
 import type { AnySaga } from "./sagas/saga.js";
 import { Transport } from "./link/transport.js";
 import type * as wire from "./wire.js";
@@ -184,6 +185,8 @@ export class TestNode implements AsyncDisposable {
 export interface FailOptions {
   /** Refuses with this body. Without it, the function runs and then throws: an unknown result. */
   refuse?: unknown;
+  /** Throws `RetryLater` with these milliseconds or this text, instead of running. */
+  retryLater?: number | string;
   /** The undo fails, instead of the step. */
   undo?: boolean;
   /** How many calls fail. Default: all. */
@@ -194,13 +197,14 @@ export interface FailOptions {
 export function failStep(
   { declaration }: AnySaga,
   step: string,
-  { refuse, undo = false, times = Infinity }: FailOptions = {},
+  { refuse, retryLater: after, undo = false, times = Infinity }: FailOptions = {},
 ): Disposable {
   const [served, call] = [declaration.functions.get(step), undo ? "undo" : "do"] as const;
   if (!served?.[call]) {
     throw new TypeError(`saga ${declaration.label} has no function for the ${call} of \`${step}\``);
   }
-  const fault = (served.faults[call] = { refuse, times });
+  const retryLater = after === undefined ? undefined : new RetryLater(after);
+  const fault = (served.faults[call] = { refuse, retryLater, times });
   return { [Symbol.dispose]: () => void (fault.times = 0) };
 }
 

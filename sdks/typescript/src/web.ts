@@ -10,6 +10,7 @@ import { makeSteps, type StepOptions, type Steps } from "./handlers/steps.js";
 import type { CalledTransaction, StartsSagas } from "./blocks/transaction.js";
 
 export { LATER, Refusal } from "./handlers/answers.js";
+export { RetryLater } from "./handlers/retry-later.js";
 export { errorResponse } from "./handlers/error-response.js";
 export { runOf } from "./keys/keys.js";
 

@@ -28,9 +28,10 @@ const FIELDS = {
   branch: words(`do undo needs output retry undo_retry timeout timeout_ms undo_timeout
     undo_timeout_ms concurrency onExhausted absent_is_undone accept after at_once cancel checks
     compensation confirm delay delay_ms events expect fence for_each if isolation keys kind
-    lock_timeout lock_timeout_ms message name no_return on_exhausted on_refusal on_timeout
+    limit lock_timeout lock_timeout_ms message name no_return on_exhausted on_refusal on_timeout
     order_key poll read reply_within reply_within_ms require resource responses signal signals sql
     statement_timeout statement_timeout_ms try until when within within_ms without_output`),
+  limit: words("concurrency rate"),
   retry: words("attempts call call_ms cap cap_ms first first_ms within within_ms"),
 };
 

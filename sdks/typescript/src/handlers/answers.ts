@@ -8,6 +8,7 @@ import { FencedOff } from "../fence.js";
 import { BadBody, type Incoming, type ProblemParts, problem } from "./incoming.js";
 import { parseJson, stringifyJson } from "../json.js";
 import { logFailure } from "../log.js";
+import { RetryLater } from "./retry-later.js";
 import { BadSignature, type Secrets, type SignedRequest, verifySignature } from "./signature.js";
 
 /** Which calls are accepted. */
@@ -75,6 +76,7 @@ export function accepting<R extends object>(
       work = check(call, body, incoming);
       return await work((name) => (functionName = name));
     } catch (error) {
+      if (error instanceof RetryLater) return respondToRetryLater(error);
       const rejected = work ? undefined : rejection(error);
       if (rejected) return marked("rejected", rejected);
       void (async () => await onError(error, call))().catch(() => logFailure(error, call));
@@ -235,10 +237,18 @@ export async function verdict(
 export function respondLater(
   mark: "in-progress" | "not-started",
   parts: Omit<ProblemParts, "status">,
+  afterMs = 500,
 ): Response {
   const response = problem({ ...parts, status: 425, retryable: true });
-  response.headers.set("retry-after", "0.5");
+  response.headers.set("retry-after", String(afterMs / 1000));
   return marked(mark, response);
+}
+
+/** With `not-started`, an abort would skip the undo of what the function has done so far. */
+function respondToRetryLater({ afterMs }: RetryLater): Response {
+  const [title, detail] = ["The function cannot run now.", "it has thrown RetryLater"];
+  const cure = "Call again after the time in Retry-After.";
+  return respondLater("in-progress", { code: "retry_later", title, detail, cure }, afterMs);
 }
 
 /** The response for a result of the barrier. */

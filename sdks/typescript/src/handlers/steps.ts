@@ -78,7 +78,7 @@ export interface Steps<P extends Pool, R, H> {
   mount(...sagas: AnySaga[]): H;
   /**
    * The call for start-up: checks the mounted sagas against the node, and then stores those that
-   * are missing, which needs the role `operate`.
+   * are missing or have a changed `limit`, which needs the role `operate`.
    *
    * @throws MissingHandlersError if open runs need an earlier version or another saga.
    * @throws ProblemError `saga_version_taken` if a stored version has another definition.

@@ -131,7 +131,8 @@ export class Declaration {
     const [stray] = Object.entries(branch).find(([, value]) => typeof value === "function") ?? [];
     if (stray) throw this.#mistake(`\`${stray}\` of \`${name}\` cannot be a function`);
     if ("concurrency" in branch) {
-      throw this.#mistake(`\`concurrency\` of \`${name}\` limits only functions: remove it`);
+      const cure = "remove it, or use `limit`";
+      throw this.#mistake(`\`concurrency\` of \`${name}\` limits only functions: ${cure}`);
     }
     if (onExhausted !== undefined && (branch.kind === "deliver" || branch.kind === "wait")) {
       throw this.#mistake(`\`onExhausted\` of \`${name}\` is only for steps: remove it`);
@@ -140,6 +141,7 @@ export class Declaration {
     for (const field of ["retry", "undo_retry"] as const) {
       this.#checkSpelling(`\`${field}\` of \`${name}\``, "retry", branch[field]);
     }
+    this.#checkLimit(name, branch.limit);
     this.#checkUnions(output, name);
     const alone = { name: this.name, version: 1, branches: [branch] };
     const written = new DefinitionStrings(literalStrings).saga(alone).branches;
@@ -224,7 +226,8 @@ export class Declaration {
   /** Moves options into `defaults`. A saga without them keeps the definition that is stored. */
   #wireSettings(): DefinitionSettings {
     const { onExhausted, releaseLocks, ...settings } = this.settings;
-    const steps = { ...settings.defaults?.steps, ...Object.fromEntries(this.#stepOptions) };
+    const steps = { ...settings.defaults?.steps };
+    for (const [name, own] of this.#stepOptions) steps[name] = { ...steps[name], ...own };
     const added = {
       ...(onExhausted !== undefined && { on_exhausted: onExhausted }),
       ...(releaseLocks !== undefined && { release_locks: releaseLocks }),
@@ -237,11 +240,22 @@ export class Declaration {
   #checkConcurrency(name: string, limit: number): void {
     const field = `\`concurrency\` of \`${name}\``;
     if (!this.isInWorkers) {
-      throw this.#mistake(`${field} cannot limit a route: run the saga in workers, or remove it`);
+      throw this.#mistake(
+        `${field} cannot limit a route: run the saga in workers, or use \`limit\``,
+      );
     }
     if (!Number.isInteger(limit) || limit < 1 || limit > CONCURRENCY_MAX) {
       throw this.#mistake(`${field} must be a whole number from 1 to ${CONCURRENCY_MAX}`);
     }
+  }
+
+  #checkLimit(name: string, limit: unknown): void {
+    const field = `\`limit\` of \`${name}\``;
+    if (typeof limit === "number" || typeof limit === "string") {
+      const inner = typeof limit === "number" ? `concurrency: ${limit}` : `rate: "${limit}"`;
+      throw this.#mistake(`${field} is an object: write \`limit: { ${inner} }\``);
+    }
+    this.#checkSpelling(field, "limit", limit as object | undefined);
   }
 
   /** Whether a function may get this step's output. */

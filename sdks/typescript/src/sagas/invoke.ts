@@ -215,6 +215,7 @@ async function withFault(fault: Fault | undefined, work: () => unknown): Promise
   if (!fault || fault.times <= 0) return work();
   fault.times -= 1;
   if (fault.refuse !== undefined) throw new Refusal(fault.refuse);
+  if (fault.retryLater) throw fault.retryLater;
   await work();
   throw new Error("the test makes this function fail");
 }

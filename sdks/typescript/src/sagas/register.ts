@@ -1,5 +1,7 @@
 /** Start-up: checks a process's sagas against the node, and stores those that are missing. */
 
+import { isDeepStrictEqual } from "node:util";
+
 import { HandfastError, ProblemError } from "../errors.js";
 import { warn } from "../log.js";
 import { escape, type Transport } from "../link/transport.js";
@@ -49,7 +51,13 @@ export async function register(transport: Transport, sagas: Declaration[]): Prom
   const isStored = ({ name, settings }: Declaration) =>
     !replaces &&
     stored.some((line) => line.name === name && line.versions.includes(settings.version));
-  for (const saga of sagas.filter(isStored)) warnAtStart(saga, await compare(transport, saga));
+  const withChangedLimits: Declaration[] = [];
+  for (const saga of sagas.filter(isStored)) {
+    const same = await compare(transport, saga);
+    warnAtStart(saga, same);
+    const [own, theirs] = [limitsIn(saga.definition()), limitsIn(same.definition)];
+    if (!isDeepStrictEqual(own, theirs)) withChangedLimits.push(saga);
+  }
 
   const [missing, newer]: [UnservedRuns[], UnservedRuns[]] = [[], []];
   const isWorker = sagas.every((saga) => saga.isInWorkers);
@@ -72,6 +80,7 @@ export async function register(transport: Transport, sagas: Declaration[]): Prom
   for (const saga of fresh.sort((a, b) => a.settings.version - b.settings.version)) {
     warnAtStart(saga, await store(transport, saga));
   }
+  for (const saga of withChangedLimits) await storeLimits(transport, saga);
   if (replaces) forgetDefaults();
   return { newer };
 }
@@ -106,6 +115,28 @@ function store(transport: Transport, saga: Declaration): Promise<wire.Saga> {
   return sendDefinition(transport, saga, (body) =>
     transport.request("PUT", path, { body, headers: saga.headers }),
   );
+}
+
+/** By the names of their steps. The node returns a branch's limit in `defaults`. */
+function limitsIn({ defaults, branches }: wire.SagaDefinition): Map<string, wire.StepLimit> {
+  const limits = new Map<string, wire.StepLimit>();
+  const ofBranches = branches.map((branch) => [branch.name, branch] as const);
+  for (const [name, { limit }] of [...Object.entries(defaults?.steps ?? {}), ...ofBranches]) {
+    if (limit) limits.set(name, limit);
+  }
+  return limits;
+}
+
+async function storeLimits(transport: Transport, saga: Declaration): Promise<void> {
+  try {
+    await store(transport, saga);
+  } catch (error) {
+    if (!(error instanceof ProblemError && error.status === 403)) throw error;
+    // Otherwise an operator who changes a limit would keep such processes from starting.
+    const what = `saga ${saga.label} is stored with another \`limit\`, which stays in force`;
+    const cure = "to change it, apply the saga with a token that has the role `operate`";
+    warn("HANDFAST_SAGA", `${what}: ${cure}`);
+  }
 }
 
 function compare(transport: Transport, saga: Declaration): Promise<wire.Saga> {

@@ -2,6 +2,7 @@
 
 import type { Pool } from "../database.js";
 import type { Branch, Templated } from "../fields/strings.js";
+import type { RetryLater } from "../handlers/retry-later.js";
 import type { Trace } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import type { AsJson, Schema } from "./schema.js";
@@ -116,9 +117,18 @@ export interface Exhaustion {
   onExhausted?: wire.OnExhausted;
 }
 
+/** A limit over all workers, instances and versions. It can change without a new version. */
+export interface Limit {
+  /** How many calls of `do` may run at once, and how often, as in `{ rate: "5/s" }`. */
+  limit?: wire.StepLimit;
+}
+
 /** A limit within each worker. It is no part of the definition, and a route refuses it. */
 export interface Concurrency {
-  /** How many calls of `do` run at once in one worker, from 1 to 4096. Undos are not limited. */
+  /**
+   * How many calls of `do` run at once in one worker, from 1 to 4096. Undos are not limited.
+   * For a limit over all workers, use `limit`.
+   */
   concurrency?: number;
 }
 
@@ -128,6 +138,7 @@ export interface FunctionStep<Call, Needs, Returned, Lost>
     Timeout,
     UndoTimeout,
     Exhaustion,
+    Limit,
     Concurrency,
     Pick<Branch, Common | "undo_retry" | "require" | "no_return" | "compensation"> {
   /** The earlier branches whose outputs the functions get. */
@@ -141,6 +152,7 @@ export interface FunctionStep<Call, Needs, Returned, Lost>
 export interface FunctionDelivery<Call, Needs, Each>
   extends
     Timeout,
+    Limit,
     Concurrency,
     Pick<Branch, Common | "if" | "delay" | "delay_ms" | "until" | "order_key"> {
   /** The earlier branches whose outputs the function gets. */
@@ -163,6 +175,8 @@ export type WaitFields = Pick<
 export interface Fault {
   /** Refuses with this body, instead of running. Without it, the function runs and then throws. */
   readonly refuse?: unknown;
+  /** Throws this, instead of running. */
+  readonly retryLater?: RetryLater | undefined;
   /** How many calls are still to fail. */
   times: number;
 }

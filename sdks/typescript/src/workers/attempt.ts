@@ -3,6 +3,7 @@
 import { type CallSettings, respond } from "../handlers/answers.js";
 import type { Settled } from "../barrier.js";
 import type { CallHook } from "../handlers/call-hook.js";
+import { RetryLater } from "../handlers/retry-later.js";
 import { type ServiceCall, readTrace, withKeepMs } from "../call.js";
 import { UsageError } from "../errors.js";
 import { parseJson } from "../json.js";
@@ -33,7 +34,7 @@ export interface AttemptState {
   mayHaveEffect: boolean;
 }
 
-/** Never throws: any error is the result `failed`, and goes to `onError`. */
+/** Never throws: any error is the result `failed`, and all but `RetryLater` go to `onError`. */
 export async function runAttempt(
   sagas: ReadonlyMap<string, Declaration>,
   leased: wire.WorkerCall,
@@ -58,13 +59,17 @@ export async function runAttempt(
     const step = { saga, name, served, call, body, signal, aroundCall };
     return await withStepSignal(signal, () => runFunction(step, kind, lease, state));
   } catch (error) {
+    const exception = exceptionOf(error, signal);
+    const failed = { lease, outcome: "failed", function: functionName(served, kind) } as const;
+    if (error instanceof RetryLater) {
+      return { ...failed, exception: { ...exception, stack: "" }, retry_after_ms: error.afterMs };
+    }
     // The id of a branch does not show its name.
     const call = { ...named, branch: name };
     (async () => await onError(error, call))()
       .catch(() => logFailure(error, call))
       .catch(() => undefined);
-    const exception = exceptionOf(error, signal);
-    return { lease, outcome: "failed", exception, function: functionName(served, kind) };
+    return { ...failed, exception };
   }
 }
 

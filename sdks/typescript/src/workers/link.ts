@@ -17,6 +17,8 @@ export const PAUSE_MS_MAX = 500;
 const RESPONSE_MS_LEAST = 10_000;
 /** Besides these, a node's refusal would be the same for ever. */
 const PASSING_STATUSES = [401, 408, 413, 425, 429];
+/** With these, an older node refuses a field that it does not know. */
+const UNREADABLE_STATUSES = [400, 422];
 
 /** The fields that differ between the requests of one worker. */
 type PollRequest = Pick<wire.WorkerPoll, "take" | "take_by_step" | "running" | "results"> & {
@@ -58,6 +60,8 @@ export class WorkerLink {
   #isDown = false;
   /** An older node refuses a result that names its function. */
   #takesFunctionNames = false;
+  /** It outlasts an outage, because a result without its time would use up an attempt. */
+  #takesRetryAfter = false;
 
   constructor(
     private readonly transport: Transport,
@@ -76,9 +80,11 @@ export class WorkerLink {
   async send(request: PollRequest, signal: AbortSignal): Promise<Call> {
     const [sentAt, renewedAt] = [nowMs(), Atomics.load(this.#renewedAt, 0)];
     const silent_ms = renewedAt > 0 ? Math.max(0, Number(sentAt - renewedAt)) : 0;
-    const results = this.#takesFunctionNames
-      ? request.results
-      : request.results?.map((result) => ({ ...result, function: undefined }));
+    const results = request.results?.map((result) => ({
+      ...result,
+      ...(!this.#takesFunctionNames && { function: undefined }),
+      ...(!this.#takesRetryAfter && { retry_after_ms: undefined }),
+    }));
     const body = { ...this.#identity(), ...request, results, silent_ms };
     const ownMs = request.wait_ms + RESPONSE_MS_LEAST;
     const call = await this.transport.call("POST", this.#path, {
@@ -90,6 +96,9 @@ export class WorkerLink {
     });
     const response = responseIn(call);
     this.#takesFunctionNames = response?.takes_function_names === true;
+    if (response || UNREADABLE_STATUSES.includes(call.answer?.status ?? 0)) {
+      this.#takesRetryAfter = response?.takes_retry_after === true;
+    }
     if (!response) return call;
     this.leaseMs = response.lease_ms;
     // First, or a function that ends now would take its lost lease for renewed.
