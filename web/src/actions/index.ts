@@ -7,4 +7,5 @@ export { GroupActions } from "./GroupActions";
 export { ActionButton, openAction } from "./open";
 export { RestartAction } from "./Restart";
 export { shellCommand, words } from "./shell";
+export { findSuspension, SuspensionButton, targetName, useCanSuspend } from "./suspensions";
 export { TransactionActions } from "./TransactionActions";

@@ -70,6 +70,7 @@ const LOOKS = new Map<string, [string, Tone, IconName, string?]>([
   ["compensated", ["Compensated", "neutral", "undo", "It has ended by being taken back."]],
   ["overdue", ["Overdue", "danger", "warning", "An event has not come in time."]],
   ["looping", ["Looping", "danger", "loop", "Its events cause each other again and again."]],
+  ["suspended", ["Suspended", "warn", "pause", "Its calls wait until an operator resumes it."]],
   ["up", ["Up", "ok", "check"]],
   ["down", ["Down", "danger", "cross"]],
   ["owner", ["Owner", "ok", "check"]],

@@ -1,4 +1,5 @@
-import { BROKERS, type ResourceLoad } from "../../api";
+import { findSuspension, SuspensionButton, useCanSuspend } from "../../actions";
+import { BROKERS, type ResourceLoad, type Suspension } from "../../api";
 import { href } from "../../router";
 import { Badge, Card, type Column, count, duration, StateBadge, Table } from "../../ui";
 
@@ -11,7 +12,7 @@ function figure(title: string, value: (row: ResourceLoad) => string | false): Co
   return { title, align: "right", cell: (row) => value(row) || NONE };
 }
 
-const COLUMNS: Column<ResourceLoad>[] = [
+const columnsOf = (suspensions: Suspension[]): Column<ResourceLoad>[] => [
   {
     title: "Resource",
     cell: ({ resource: { name } }) => (
@@ -27,8 +28,16 @@ const COLUMNS: Column<ResourceLoad>[] = [
   },
   {
     title: "Health",
-    cell: ({ resource: { health, unfit } }) =>
-      unfit && health === "up" ? <Badge tone="danger">Unfit</Badge> : <StateBadge state={health} />,
+    cell: ({ resource: { name, health, unfit } }) => (
+      <div class="row">
+        {unfit && health === "up" ? (
+          <Badge tone="danger">Unfit</Badge>
+        ) : (
+          <StateBadge state={health} />
+        )}
+        {findSuspension(suspensions, { resource: name }) && <StateBadge state="suspended" />}
+      </div>
+    ),
   },
   figure("Calls a second", (row) => count(row.calls_per_second)),
   figure("Median", ({ latency }) => latency != null && duration(latency.p50_ms)),
@@ -67,7 +76,23 @@ const COLUMNS: Column<ResourceLoad>[] = [
 ];
 
 /** The databases, shards, services and brokers. */
-export function Resources({ resources }: { resources: ResourceLoad[] }) {
+export function Resources({
+  resources,
+  suspensions,
+}: {
+  resources: ResourceLoad[];
+  suspensions: Suspension[];
+}) {
+  const columns = columnsOf(suspensions);
+  if (useCanSuspend()) {
+    columns.push({
+      title: "",
+      align: "right",
+      cell: ({ resource: { name } }) => (
+        <SuspensionButton target={{ resource: name }} suspensions={suspensions} />
+      ),
+    });
+  }
   return (
     <Card
       title="Resources"
@@ -77,7 +102,7 @@ export function Resources({ resources }: { resources: ResourceLoad[] }) {
       <div class="overview-resources">
         <Table
           label="Resources"
-          columns={COLUMNS}
+          columns={columns}
           rows={resources}
           rowKey={(row) => row.resource.name}
         />

@@ -1,4 +1,4 @@
-import type { Overview } from "../../api";
+import type { Overview, OverviewWithWorkers } from "../../api";
 import { clock, Icon, plural, type Tone } from "../../ui";
 import type { IconName } from "../../ui/Icon";
 
@@ -8,7 +8,13 @@ const VERDICTS: Record<Overview["verdict"], [Tone, IconName, string]> = {
   act: ["danger", "warning", "Something needs a person"],
 };
 
-function summary({ counts, concerns, resources, unchecked }: Overview): string {
+function summary({
+  counts,
+  concerns,
+  resources,
+  suspensions = [],
+  unchecked,
+}: OverviewWithWorkers): string {
   const total = (...kinds: string[]) =>
     concerns.filter(({ kind }) => kinds.includes(kind)).reduce((sum, one) => sum + one.count, 0);
   const many = (wanted: string) => concerns.filter(({ kind }) => kind === wanted).length;
@@ -27,6 +33,7 @@ function summary({ counts, concerns, resources, unchecked }: Overview): string {
     ...part(total("failing_requests"), "request has failed", "requests have failed"),
     ...part(many("group_behind"), "group is behind", "groups are behind"),
     ...part(withoutWorker.length, "saga has no worker", "sagas have no worker"),
+    ...part(suspensions.length, "suspension holds calls back", "suspensions hold calls back"),
     ...(concerns.some(({ kind }) => kind === "loss") ? ["a loss holds work back"] : []),
     ...(concerns.length + unchecked.length === 0 ? ["Nothing is stuck or keeps failing"] : []),
     `${up} of ${plural(resources.length, "resource")} up`,
@@ -36,7 +43,13 @@ function summary({ counts, concerns, resources, unchecked }: Overview): string {
 }
 
 /** The answer in one line. An old answer is no answer: it never says that all is well. */
-export function Verdict({ overview, isStale }: { overview: Overview; isStale: boolean }) {
+export function Verdict({
+  overview,
+  isStale,
+}: {
+  overview: OverviewWithWorkers;
+  isStale: boolean;
+}) {
   const [tone, icon, title]: [Tone, IconName, string] = isStale
     ? ["warn", "question", "It is not known whether all is well"]
     : VERDICTS[overview.verdict];

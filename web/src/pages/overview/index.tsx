@@ -10,6 +10,7 @@ import { Nodes } from "./Nodes";
 import { Resources } from "./Resources";
 import { Stages } from "./Stages";
 import { Subscriptions } from "./Subscriptions";
+import { Suspensions } from "./Suspensions";
 import { Verdict } from "./Verdict";
 import "./overview.css";
 
@@ -27,9 +28,10 @@ export function OverviewPage() {
         {(overview) => (
           <>
             <Verdict overview={overview} isStale={live.error !== undefined} />
+            <Suspensions all={overview.suspensions ?? []} />
             <Concerns overview={overview} onDone={live.refresh} />
             <Stages overview={overview} />
-            <Resources resources={overview.resources} />
+            <Resources resources={overview.resources} suspensions={overview.suspensions ?? []} />
             {overview.workers && <Queues all={overview.workers} />}
             {overview.subscriptions && <Subscriptions all={overview.subscriptions} />}
             {!scope && <Charts overview={overview} />}
