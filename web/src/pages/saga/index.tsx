@@ -1,13 +1,23 @@
 /** One saga: its runs, its definition, and a form that starts it. */
-import { ActionButton } from "../../actions";
-import { path, type Saga, type SagaLine, type SagaRuns, useCan, useLive } from "../../api";
+import { ActionButton, SuspensionButton } from "../../actions";
+import {
+  path,
+  type Saga,
+  type SagaLine,
+  type SagaRuns,
+  type Suspension,
+  useCan,
+  useLive,
+} from "../../api";
 import { href, setQuery, useRoute } from "../../router";
 import { Card, Loaded, PageHeader, Segments } from "../../ui";
+import { Suspensions } from "../overview/Suspensions";
 import { Definition } from "./Definition";
 import { deletion } from "./deletion";
 import { Runs } from "./Runs";
 import "./saga.css";
 import { Start } from "./Start";
+import { hasAction, StepCalls } from "./StepCalls";
 
 function VersionChoice({
   versions,
@@ -58,6 +68,11 @@ function OneSaga({ name }: { name: string }) {
   const definition = saga.data?.definition;
   const runs = useLive<SagaRuns>(definition ? path`v1/sagas/${name}/runs` : null);
   const sagas = useLive<SagaLine[]>(definition ? "v1/sagas" : null);
+  const suspensions = useLive<Suspension[]>(definition ? "v1/suspensions" : null).data;
+  const resources = definition?.branches.filter(hasAction).map((branch) => branch.resource);
+  const concernsSaga = ({ saga, resource }: Suspension) =>
+    resource === undefined ? saga === name : resources?.includes(resource);
+  const startable = sagas.data?.find((line) => line.name === name)?.versions;
   const versions = runs.data?.versions.map((one) => one.version);
   const tabs = [
     { value: "runs", label: "Runs" },
@@ -79,11 +94,14 @@ function OneSaga({ name }: { name: string }) {
             <>
               <VersionChoice
                 versions={versions ?? [definition.version]}
-                startable={sagas.data?.find((line) => line.name === name)?.versions}
+                startable={startable}
                 shown={String(definition.version)}
                 runs={runs.data}
               />
               <Segments label="View" value={tab} options={tabs} onChange={show} />
+              {suspensions && (
+                <SuspensionButton target={{ saga: name }} suspensions={suspensions} small={false} />
+              )}
               <ActionButton label="Delete" action={deletion(name)} small={false} />
             </>
           )
@@ -94,7 +112,17 @@ function OneSaga({ name }: { name: string }) {
           <Loaded live={saga}>{() => null}</Loaded>
         </Card>
       )}
-      {definition && tab === "runs" && <Runs definition={definition} live={runs} />}
+      <Suspensions all={suspensions?.filter(concernsSaga) ?? []} />
+      {definition && tab === "runs" && (
+        <>
+          <Runs definition={definition} live={runs} />
+          <StepCalls
+            definition={definition}
+            latestVersion={startable?.at(-1)}
+            suspensions={suspensions}
+          />
+        </>
+      )}
       {saga.data && tab === "definition" && <Definition saga={saga.data} />}
       {definition && mayStart && (
         <Start key={definition.version} definition={definition} hidden={tab !== "start"} />
