@@ -127,3 +127,11 @@ export function compensationOf(tx: Transaction, branches: readonly BranchView[])
 
 /** Whether a step has used up its retries, and is not called until an operator retries it. */
 export const isPaused = (branch: BranchView): boolean => branch.waits_for === "operator";
+
+/** Whether its call waits for a suspension. The node says so only in this text. */
+export const isSuspended = (branch: BranchView): boolean =>
+  branch.waits_for?.startsWith("the end of a suspension") ?? false;
+
+/** Whether its call waits for the limit of its step. The node says so only in this text. */
+export const isLimited = (branch: BranchView): boolean =>
+  branch.waits_for?.startsWith("its turn under the `limit`") ?? false;

@@ -7,11 +7,13 @@ import {
   declaredDone,
   isAgainst,
   isFunction,
+  isLimited,
   isOnAbort,
   isPaused,
   isPolled,
   isRerun,
   isReservation,
+  isSuspended,
   stays,
   was,
 } from "./facts";
@@ -21,6 +23,8 @@ export type Standing = readonly [label: string, mark: Mark];
 
 function working(tx: Transaction, branch: BranchView): Standing {
   if (branch.session) return ["Not checked yet", "working"];
+  if (isSuspended(branch)) return ["Suspended", "waiting"];
+  if (isLimited(branch)) return ["Waits its turn", "working"];
   if (branch.waits_for)
     return [isFunction(branch) ? "Waits for a worker" : "Waits its turn", "working"];
   if (isPolled(tx, branch)) return ["Being polled", "working"];
