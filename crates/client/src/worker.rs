@@ -51,6 +51,7 @@ mod held;
 mod polls;
 mod protocol;
 mod register;
+mod retry_later;
 mod saga;
 mod start;
 mod step;
@@ -63,6 +64,7 @@ pub use self::{
     database::{Connection, Database, SendFunction},
     failure::Failure,
     handle::{Worker, WorkerBuilder, WorkerError},
+    retry_later::RetryLater,
     saga::Saga,
     start::Block,
     step::{Step, kind},

@@ -1,4 +1,5 @@
 //! Sagas in workers. The conformance suite has the faults; here are Rust's types and drivers.
 
 mod declarations;
+mod limits;
 mod runs;

@@ -23,7 +23,10 @@ use super::{
     protocol::{WorkerCall, WorkerException, WorkerOutcome, WorkerResult},
     values::{self, OMITTED},
 };
-use crate::{Handfast, wire::BranchKind};
+use crate::{
+    Handfast,
+    wire::{BranchKind, whole_ms},
+};
 
 /// The longest output or refusal that a worker sends.
 const RESULT_BYTES_MAX: usize = 256 << 10;
@@ -201,6 +204,9 @@ impl Attempt {
                 refusal
             }
             Err(FailureKind::Error(exception)) => self.failed(*exception),
+            Err(FailureKind::RetryLater(exception, after)) => {
+                WorkerResult { retry_after_ms: Some(whole_ms(after)), ..self.failed(*exception) }
+            }
         };
         result.needs_undo |= has_begun_external_step && lease != LeaseState::Renewed;
         result
@@ -235,10 +241,8 @@ impl AttemptTask {
         self.ended = Some(Err(Failure::named("Dropped", "the function's task has ended")));
         let span = self.attempt.span();
         let ended = self.attempt.run(self.calls.lease_length()).instrument(span.clone()).await;
-        if let Err(Failure(FailureKind::Error(error))) = &ended {
-            let WorkerException { kind, message, stack, .. } = &**error;
-            let WorkerCall { gid, step, .. } = &self.attempt.call;
-            tracing::error!(parent: &span, gid, step, kind, stack, "a function failed: {message}");
+        if let Err(failure) = &ended {
+            log_failure(&span, &self.attempt.call, failure);
         }
         self.ended = Some(ended);
     }
@@ -251,6 +255,21 @@ impl Drop for AttemptTask {
             Some(ended) => self.attempt.result(ended, self.calls.lease_state(lease)),
             None => WorkerResult::not_started(lease),
         });
+    }
+}
+
+fn log_failure(span: &Span, call: &WorkerCall, failure: &Failure) {
+    let WorkerCall { gid, step, .. } = call;
+    match &failure.0 {
+        FailureKind::Refusal(_) => {}
+        FailureKind::Error(error) => {
+            let WorkerException { kind, message, stack, .. } = &**error;
+            tracing::error!(parent: span, gid, step, kind, stack, "a function failed: {message}");
+        }
+        FailureKind::RetryLater(error, _) => {
+            let why = &error.message;
+            tracing::debug!(parent: span, gid, step, why, "a function asks to be called later");
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{Failure, attempt::Attempt, database::InstallBarrier, held::LEASES_MAX};
 use crate::{
     Error, Value,
-    wire::{Branch, BranchKind, Call, Labels, OnExhausted, SagaDefinition, StepOptions},
+    wire::{Branch, BranchKind, Call, Labels, OnExhausted, SagaDefinition, StepLimit, StepOptions},
 };
 
 const NAME_BYTES_MAX: usize = 64;
@@ -47,6 +47,7 @@ pub(super) struct StepFunctions {
     pub timeout_ms: Option<u64>,
     pub undo_timeout_ms: Option<u64>,
     pub concurrency: Option<usize>,
+    pub limit: Option<StepLimit>,
     pub on_exhausted: Option<OnExhausted>,
     /// Whether an output that cannot be read from its own JSON has been logged.
     pub has_warned: Arc<AtomicBool>,
@@ -124,6 +125,7 @@ impl Declaration {
             timeout_ms: None,
             undo_timeout_ms: None,
             concurrency: None,
+            limit: None,
             on_exhausted: None,
             has_warned: Arc::default(),
         };
@@ -143,9 +145,10 @@ impl Declaration {
                 continue;
             };
             definition.branches.push(self.branch_with_calls(branch.clone(), functions));
-            if functions.on_exhausted.is_some() {
-                let mut options = StepOptions::default();
-                options.on_exhausted = functions.on_exhausted;
+            let mut options = StepOptions::default();
+            options.on_exhausted = functions.on_exhausted;
+            options.limit.clone_from(&functions.limit);
+            if options != StepOptions::default() {
                 let defaults = definition.defaults.get_or_insert_default();
                 defaults.steps.insert(branch.name.clone(), options);
             }

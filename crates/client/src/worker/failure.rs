@@ -7,29 +7,33 @@ use std::{
     fmt,
     iter::successors,
     panic::Location,
+    time::Duration,
 };
 
 use serde::Serialize;
 use serde_json::json;
 
-use super::protocol::WorkerException;
+use super::{protocol::WorkerException, retry_later};
 
 const TYPE_BYTES_MAX: usize = 200;
 const MESSAGE_BYTES_MAX: usize = 1_000;
 const STACK_BYTES_MAX: usize = 1_800;
 pub(super) const EXCEPTION_BYTES_MAX: usize = TYPE_BYTES_MAX + MESSAGE_BYTES_MAX + STACK_BYTES_MAX;
-const CAUSES_MAX: usize = 32;
+pub(super) const CAUSES_MAX: usize = 32;
 
 /// Why a function has no output: it [refuses](Self::refusal), or it has failed and is retried.
 ///
 /// `?` turns any error into a failure that is retried, also `anyhow::Error`, a boxed error or a
-/// string. The node shows its type, message and causes, and the place of the `?`.
+/// string. The node shows its type, message and causes, and the place of the `?`. After a
+/// [`RetryLater`](super::RetryLater), the retry uses no attempt.
 pub struct Failure(pub(super) FailureKind);
 
 pub(super) enum FailureKind {
     /// The body, as JSON.
     Refusal(String),
     Error(Box<WorkerException>),
+    /// The function asks to be called again after this time.
+    RetryLater(Box<WorkerException>, Duration),
 }
 
 impl Failure {
@@ -72,6 +76,10 @@ impl Failure {
                 message += &format!(": {cause}");
             }
         }
+        if let Some(after) = retry_later::delay_in(error) {
+            let exception = exception("RetryLater", &message, "");
+            return Self(FailureKind::RetryLater(exception.into(), after));
+        }
         let backtrace = Backtrace::capture();
         if backtrace.status() == BacktraceStatus::Captured {
             stack += &format!("\n{backtrace}");
@@ -91,7 +99,9 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             FailureKind::Refusal(body) => write!(f, "refused: {body}"),
-            FailureKind::Error(error) => write!(f, "{}: {}", error.kind, error.message),
+            FailureKind::Error(error) | FailureKind::RetryLater(error, _) => {
+                write!(f, "{}: {}", error.kind, error.message)
+            }
         }
     }
 }
@@ -99,7 +109,7 @@ impl fmt::Display for Failure {
 impl fmt::Debug for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            FailureKind::Refusal(_) => write!(f, "{self}"),
+            FailureKind::Refusal(_) | FailureKind::RetryLater(..) => write!(f, "{self}"),
             FailureKind::Error(error) => write!(f, "{self}\n{}", error.stack),
         }
     }

@@ -3,7 +3,6 @@
 //! They are made by a thread of the worker's own, so that no function can hold up a renewal.
 
 use std::{
-    mem::take,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -24,7 +23,7 @@ use super::{
     declaration::Declaration,
     failure::exception,
     held::HeldCalls,
-    protocol::{WorkerCall, WorkerOrders, WorkerOutcome, WorkerPoll, WorkerResult},
+    protocol::{NewerFields, WorkerCall, WorkerOrders, WorkerOutcome, WorkerPoll, WorkerResult},
 };
 use crate::{
     Error, Handfast,
@@ -76,6 +75,8 @@ pub(super) struct Poller {
     is_node_away: AtomicBool,
     /// Whether the node's last response has allowed the names of functions in results.
     sends_function_names: AtomicBool,
+    /// Whether the node's last response has allowed `retry_after_ms` in results.
+    sends_retry_after: AtomicBool,
     /// Whether no response can bring a call any more.
     has_taken_last: AtomicBool,
 }
@@ -99,6 +100,7 @@ impl Poller {
             runtime: Handle::current(),
             is_node_away: false.into(),
             sends_function_names: false.into(),
+            sends_retry_after: false.into(),
             has_taken_last: false.into(),
         }
     }
@@ -194,6 +196,7 @@ impl Poller {
             Ok(orders) => {
                 self.calls.obey_stops(&orders);
                 self.sends_function_names.store(orders.takes_function_names, Relaxed);
+                self.sends_retry_after.store(orders.takes_retry_after, Relaxed);
                 if self.is_node_away.swap(false, Relaxed) {
                     tracing::info!("the worker has reached the node");
                 }
@@ -229,7 +232,7 @@ impl Poller {
                 () = self.calls.changed.notified() => {}
                 () = self.reached(Phase::Draining), if !has_announced_stop => {
                     // This ends the waiting request, which would otherwise still take calls.
-                    self.send_results(&mut Vec::new()).await;
+                    self.send_results(&[]).await;
                     has_announced_stop = true;
                 }
             }
@@ -239,7 +242,7 @@ impl Poller {
     async fn report(&self, results: Vec<WorkerResult>) -> Result<(), Error> {
         let mut batches = vec![results];
         while let Some(mut results) = batches.pop() {
-            let call = self.send_results(&mut results).await;
+            let call = self.send_results(&results).await;
             if is_refused_report(&call) && results.len() > 1 {
                 // Halving finds the result that the node or a proxy refuses.
                 batches.push(results.split_off(results.len() / 2));
@@ -259,21 +262,22 @@ impl Poller {
         Ok(())
     }
 
-    async fn send_results(&self, results: &mut Vec<WorkerResult>) -> Call {
+    async fn send_results(&self, results: &[WorkerResult]) -> Call {
         let stopping = self.phase() > Phase::Taking;
-        let mut poll = WorkerPoll { results: take(results), stopping, ..WorkerPoll::default() };
-        let mut may_name = self.sends_function_names.load(Relaxed);
+        let mut takes = NewerFields {
+            function: self.sends_function_names.load(Relaxed),
+            retry_after: self.sends_retry_after.load(Relaxed),
+        };
         loop {
-            if !may_name {
-                poll.results.iter_mut().for_each(|result| result.function = None);
-            }
+            let results = results.iter().map(|result| result.for_node(takes)).collect();
+            let mut poll = WorkerPoll { results, stopping, ..WorkerPoll::default() };
             let call = self.send(&self.own_link, &mut poll, Duration::ZERO).await;
-            // An older node, which refuses the names, may have taken over since the last response.
-            if !is_refused_report(&call) || poll.results.iter().all(|it| it.function.is_none()) {
-                *results = poll.results;
+            // An older node may have taken over since the last response.
+            if !is_refused_report(&call) || !poll.results.iter().any(WorkerResult::has_newer_field)
+            {
                 return call;
             }
-            may_name = false;
+            takes = NewerFields::default();
         }
     }
 

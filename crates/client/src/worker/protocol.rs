@@ -20,7 +20,7 @@ pub(super) struct WorkerPoll {
     pub stopping: bool,
 }
 
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(super) struct WorkerResult {
     pub lease: String,
     pub outcome: WorkerOutcome,
@@ -33,6 +33,15 @@ pub(super) struct WorkerResult {
     pub exception: Option<WorkerException>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub function: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retry_after_ms: Option<u64>,
+}
+
+/// Which fields of a result a node takes, of those that an older node refuses.
+#[derive(Clone, Copy, Default)]
+pub(super) struct NewerFields {
+    pub function: bool,
+    pub retry_after: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize)]
@@ -44,7 +53,7 @@ pub(super) enum WorkerOutcome {
     NotStarted,
 }
 
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(super) struct WorkerException {
     #[serde(rename = "type")]
     pub kind: String,
@@ -60,6 +69,8 @@ pub(super) struct WorkerOrders {
     pub send_again: Vec<String>,
     #[serde(default)]
     pub takes_function_names: bool,
+    #[serde(default)]
+    pub takes_retry_after: bool,
 }
 
 #[derive(Deserialize)]
@@ -103,6 +114,21 @@ impl WorkerResult {
             needs_undo: false,
             exception: None,
             function: None,
+            retry_after_ms: None,
+        }
+    }
+
+    /// Whether it has a field that an older node refuses.
+    pub fn has_newer_field(&self) -> bool {
+        self.function.is_some() || self.retry_after_ms.is_some()
+    }
+
+    /// A copy with only those newer fields that a node takes.
+    pub fn for_node(&self, takes: NewerFields) -> Self {
+        Self {
+            function: self.function.filter(|_| takes.function),
+            retry_after_ms: self.retry_after_ms.filter(|_| takes.retry_after),
+            ..self.clone()
         }
     }
 

@@ -1,13 +1,16 @@
 //! What a worker checks and stores before it takes calls, and what it finishes before it stops.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use hyper::Method;
 use serde::Deserialize;
 
 use super::{WorkerError, declaration::Declaration, polls::Poller, protocol::WorkerOrders};
 use crate::{
-    Error, Handfast,
+    Error, Handfast, Value,
     connection::{
         backoff::Backoff,
         link::{escape, json},
@@ -15,8 +18,8 @@ use crate::{
     wire::{ListFilter, SagaDefinition, SagaLine, TransactionPage},
 };
 
-/// Checks the sagas against the node, installs the barrier, and stores the missing definitions. It
-/// stores nothing unless all checks pass.
+/// Checks the sagas against the node, installs the barrier, and stores the missing definitions and
+/// the changed limits. It stores nothing unless all checks pass.
 pub(super) async fn register(worker: &Poller) -> Result<(), WorkerError> {
     let hf = &worker.client;
     let definitions: Result<Vec<_>, _> = worker.sagas.iter().map(|it| it.definition()).collect();
@@ -31,9 +34,12 @@ pub(super) async fn register(worker: &Poller) -> Result<(), WorkerError> {
 
     let stored = hf.sagas().list().await?;
     let mut missing = Vec::new();
+    let mut with_other_limits = Vec::new();
     for definition in &definitions {
-        if !is_stored(hf, &stored, definition).await? {
-            missing.push(definition);
+        match compare(hf, &stored, definition).await? {
+            StoredState::Same => {}
+            StoredState::OtherLimits => with_other_limits.push(definition),
+            StoredState::Missing => missing.push(definition),
         }
     }
     warn_of_other_versions(hf, &stored, &definitions).await;
@@ -46,26 +52,66 @@ pub(super) async fn register(worker: &Poller) -> Result<(), WorkerError> {
             tracing::warn!(saga, branch, code, better = finding.better, "{}", finding.message);
         }
     }
+    for definition in with_other_limits {
+        store_limits(hf, definition).await?;
+    }
     // The worker is ready now, though its next request may wait for seconds.
     worker.calls.note_renewal(sent_at, &orders);
     Ok(())
 }
 
+/// How the node's copy of a version relates to the worker's.
+enum StoredState {
+    Same,
+    /// Only the limits of steps differ, which are no part of the version.
+    OtherLimits,
+    /// The node lacks it, or would replace it.
+    Missing,
+}
+
 /// Fails if the version is stored with other content, unless the node would replace it.
-async fn is_stored(
+async fn compare(
     hf: &Handfast,
     stored: &[SagaLine],
     own: &SagaDefinition,
-) -> Result<bool, Error> {
+) -> Result<StoredState, Error> {
     if !stored.iter().any(|line| line.name == own.name && line.versions.contains(&own.version)) {
-        return Ok(false);
+        return Ok(StoredState::Missing);
     }
     // Only the node knows which spellings mean the same.
     let (link, path) = (&hf.link, format!("/v1/sagas/{}:compare", escape(&own.name)));
-    let compared = link.done(link.call(Method::POST, path, Some(json(own)), link.timeout).await);
-    let Err(error) = compared else { return Ok(true) };
+    let call = link.call(Method::POST, path, Some(json(own)), link.timeout).await;
+    let error = match link.parsed::<Value>(call) {
+        Ok(saga) if limits_in(&saga["definition"]) == limits_in(&serde_json::json!(own)) => {
+            return Ok(StoredState::Same);
+        }
+        Ok(_) => return Ok(StoredState::OtherLimits),
+        Err(error) => error,
+    };
     let is_taken = error.problem().is_some_and(|problem| problem.code == "saga_version_taken");
-    if is_taken && is_for_development(hf).await { Ok(false) } else { Err(error) }
+    if is_taken && is_for_development(hf).await { Ok(StoredState::Missing) } else { Err(error) }
+}
+
+/// The limits of a definition's steps. It takes JSON, so that the fields of a later node are no
+/// error.
+fn limits_in(definition: &Value) -> BTreeMap<&String, &Value> {
+    let steps = definition["defaults"]["steps"].as_object().into_iter().flatten();
+    steps.filter_map(|(step, options)| Some((step, options.get("limit")?))).collect()
+}
+
+/// A token that may not store sagas gets only a warning, because it may still run a stored version.
+async fn store_limits(hf: &Handfast, definition: &SagaDefinition) -> Result<(), Error> {
+    match hf.sagas().apply(definition).await {
+        Err(error) if error.problem().is_some_and(|problem| problem.status == 403) => {
+            tracing::warn!(
+                saga = definition.name,
+                %error,
+                "the node keeps other limits of steps: apply the saga with the role `operate`"
+            );
+            Ok(())
+        }
+        applied => applied.map(drop),
+    }
 }
 
 async fn is_for_development(hf: &Handfast) -> bool {

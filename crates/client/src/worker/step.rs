@@ -140,9 +140,25 @@ impl<I, O, K, T> Step<'_, I, O, K, T> {
     }
 
     /// How many calls of the function one worker runs at once. Undos are not limited, and a change
-    /// needs no new version.
+    /// needs no new version. For a limit over all workers, use
+    /// [`limit_concurrency`](Self::limit_concurrency).
     pub fn concurrency(self, calls: usize) -> Self {
         self.functions.concurrency = Some(calls);
+        self
+    }
+
+    /// How many calls of the function run at once, over all workers and versions: 1 to 10,000. A
+    /// call that waits for this limit uses no attempts and no time. Undos are not limited, and a
+    /// change needs no new version.
+    pub fn limit_concurrency(self, calls: u32) -> Self {
+        self.functions.limit.get_or_insert_default().concurrency = Some(calls);
+        self
+    }
+
+    /// As [`limit_concurrency`](Self::limit_concurrency), for the calls in a time, such as `5/s`,
+    /// `100/m` or `10/30s`. A function can have both limits.
+    pub fn limit_rate(self, rate: &str) -> Self {
+        self.functions.limit.get_or_insert_default().rate = Some(rate.into());
         self
     }
 

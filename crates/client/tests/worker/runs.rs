@@ -25,7 +25,7 @@ use crate::{
     decider::{name, node},
 };
 
-const ONCE: Retry =
+pub(super) const ONCE: Retry =
     Retry { attempts: Some(1), within_ms: None, first_ms: None, cap_ms: None, call_ms: None };
 
 #[derive(Serialize, Deserialize)]

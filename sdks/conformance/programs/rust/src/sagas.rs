@@ -5,8 +5,8 @@ use std::time::Duration;
 use axum::http::{HeaderMap, Method};
 use handfast_client::{
     Handfast, Outcome, Retry,
-    wire::{Branch, OnExhausted, duration_ms},
-    worker::{Context, Failure, Output, Saga, Step, Worker},
+    wire::{Branch, OnExhausted, StepLimit, duration_ms},
+    worker::{Context, Failure, Output, RetryLater, Saga, Step, Worker},
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,8 @@ struct FunctionFields {
     undo_retry: Option<Retry>,
     timeout: Option<String>,
     concurrency: Option<usize>,
+    #[serde(default)]
+    limit: StepLimit,
     on_exhausted: Option<OnExhausted>,
 }
 
@@ -75,6 +77,7 @@ struct HookResponse {
     exit: bool,
     await_run: Option<String>,
     pause: Option<String>,
+    retry_later_ms: Option<u64>,
     refuse: Option<Value>,
     fail: bool,
     output: Value,
@@ -215,6 +218,12 @@ fn with_options<'s, O, K>(
     if let Some(calls) = fields.concurrency {
         step = step.concurrency(calls);
     }
+    if let Some(calls) = fields.limit.concurrency {
+        step = step.limit_concurrency(calls);
+    }
+    if let Some(rate) = &fields.limit.rate {
+        step = step.limit_rate(rate);
+    }
     if let Some(what) = fields.on_exhausted {
         step = step.on_exhausted(what);
     }
@@ -260,6 +269,9 @@ impl HookResponse {
         }
         if let Some(url) = &self.pause {
             send(Method::GET, url, String::new()).await?;
+        }
+        if let Some(ms) = self.retry_later_ms {
+            return Err(RetryLater::new(Duration::from_millis(ms)).into());
         }
         match (self.refuse, self.fail) {
             (Some(body), _) => Err(Failure::refusal(body)),
