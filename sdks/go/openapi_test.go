@@ -18,8 +18,8 @@ var leftOut = map[reflect.Type][]string{
 	reflect.TypeFor[Request]():    {"open", "owner", "joinable", "sessions", "wait", "hold"},
 	reflect.TypeFor[SagaRun]():    {"wait"},
 	reflect.TypeFor[SagaConfig](): {"branches", "defaults"},
-	// The SDK reads events outside transactions, and sends `on_exhausted` in the saga's defaults.
-	reflect.TypeFor[Branch](): {"read", "on_exhausted"},
+	// The SDK reads events outside transactions, and sends the other two in the saga's defaults.
+	reflect.TypeFor[Branch](): {"read", "on_exhausted", "limit"},
 	// It is made from KeyTag.
 	reflect.TypeFor[GroupSettings](): {"key"},
 }
@@ -122,7 +122,7 @@ func TestTypesAreThoseOfTheOpenAPIDocument(t *testing.T) {
 		"BeginTransaction": Request{}, "RunSaga": SagaRun{}, "SagaDefinition": SagaConfig{},
 		"Receipt": Receipt{}, "AbortReason": Reason{}, "AppendEvents": Append{},
 		"AppendedEvents": Appended{}, "GroupSettings": GroupSettings{},
-		"TakeCut": SnapshotRequest{},
+		"TakeCut": SnapshotRequest{}, "StepLimit": StepLimit{},
 	}
 	all := document.Components.Schemas
 	for name, value := range types {

@@ -103,8 +103,11 @@ type Branch struct {
 	Timeout     time.Duration `api:"-,worker"`
 	UndoTimeout time.Duration `api:"-,worker"`
 	// Concurrency is how many calls of this function may run at once in each [Worker], up to 4,096.
-	// It does not limit undos, and changing it needs no new version of the saga.
+	// It does not limit undos, and changing it needs no new version of the saga. For a limit over
+	// all workers, use Limit.
 	Concurrency int `api:"-,concurrency"`
+	// Limit is for a step or delivery of a [Saga], and holds over all workers and versions.
+	Limit StepLimit `api:"-,saga"`
 	// OnExhausted replaces that of the [SagaConfig] for this step.
 	OnExhausted string `api:"-,saga"`
 

@@ -345,10 +345,15 @@ func (d *declaration) definition() (json.RawMessage, error) {
 		Steps: map[string]wire.StepOptions{},
 	}
 	for at, branch := range d.branches {
-		if branch.OnExhausted != "" {
-			defaults.Steps[branch.Name] = wire.StepOptions{OnExhausted: branch.OnExhausted}
-			branch.OnExhausted = ""
+		options := wire.StepOptions{OnExhausted: branch.OnExhausted}
+		if branch.Limit != (StepLimit{}) {
+			options.Limit = new(wire.StepLimit(branch.Limit))
 		}
+		if options != (wire.StepOptions{}) {
+			defaults.Steps[branch.Name] = options
+		}
+		branch.OnExhausted = ""
+		branch.Limit = StepLimit{}
 		if branches[at], err = (encoder{isDefinition: true}).encode(branch); err != nil {
 			return nil, fmt.Errorf("%w, in `%s` of saga %s", err, branch.Name, d.label())
 		}

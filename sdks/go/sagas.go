@@ -120,14 +120,15 @@ func (e *MissingHandlersError) Error() string {
 }
 
 // Register is the call for start-up. It checks the sagas against the node, and then stores those
-// that are missing, which needs the role `operate`. It logs and returns the open runs of later
-// versions, which other instances must serve. It also logs what lint finds in a saga it stores.
+// that are missing or have another [StepLimit], which needs the role `operate`. It logs and returns
+// the open runs of later versions, which other instances must serve. It also logs what lint finds
+// in a saga it stores.
 //
 // Nothing is stored after a [*MissingHandlersError], or after a [*ProblemError] with the code
 // saga_version_taken, for a stored version with another definition, or unknown_resource.
 func (s *Sagas) Register(ctx context.Context, c *Client) (newer []UnservedRuns, _ error) {
 	var missing []UnservedRuns
-	fresh, err := s.compare(ctx, c, func(name string, version int) error {
+	changes, err := s.compare(ctx, c, func(name string, version int) error {
 		runs, err := s.unserved(ctx, c, name, version)
 		if len(runs.Steps) > 0 && s.isNewer(runs) {
 			newer = append(newer, runs)
@@ -142,13 +143,13 @@ func (s *Sagas) Register(ctx context.Context, c *Client) (newer []UnservedRuns, 
 	if missing != nil {
 		return nil, &MissingHandlersError{missing}
 	}
-	if err := s.checkResources(ctx, c, fresh); err != nil {
+	if err := s.checkResources(ctx, c, changes.fresh); err != nil {
 		return nil, err
 	}
 	for _, runs := range newer {
 		s.logger().Warn("handfast: another instance must serve a saga", "runs", runs)
 	}
-	if err := s.store(ctx, c, fresh); err != nil {
+	if err := s.store(ctx, c, changes); err != nil {
 		return nil, err
 	}
 	return newer, nil
@@ -180,33 +181,46 @@ func (s *Sagas) checkResources(ctx context.Context, c *Client, fresh []*declarat
 	return nil
 }
 
+// sagaChanges are the sagas to store.
+type sagaChanges struct {
+	// The node lacks these versions, or will replace them.
+	fresh []*declaration
+	// These differ from their stored versions only in the limits of steps.
+	withOtherLimits []*declaration
+}
+
 // compare checks the versions that the node has stored, and returns the sagas to store.
 // It calls onOther for each stored version that is not in the set.
 func (s *sagaSet) compare(
 	ctx context.Context, c *Client, onOther func(name string, version int) error,
-) (fresh []*declaration, _ error) {
+) (changes sagaChanges, _ error) {
 	var stored []wire.SagaLine
 	if err := c.send(ctx, "GET", "/v1/sagas", nil, &stored); err != nil {
-		return nil, err
+		return changes, err
 	}
-	fresh = slices.Clone(s.all)
+	changes.fresh = slices.Clone(s.all)
 	for _, line := range stored {
 		for _, version := range line.Versions {
 			if own := s.find(fmt.Sprintf("%s@%d", line.Name, version)); own != nil {
 				// Only the node knows which spellings mean the same.
-				err := own.send(ctx, c, "POST", ":compare", new(any))
+				var compared comparedSaga
+				err := own.send(ctx, c, "POST", ":compare", &compared)
 				if hasCode(err, "saga_version_taken") && c.isForDevelopment(ctx) {
 					continue
 				} else if err != nil {
-					return nil, err
+					return changes, err
 				}
-				fresh = slices.DeleteFunc(fresh, func(d *declaration) bool { return d == own })
+				isOwn := func(d *declaration) bool { return d == own }
+				changes.fresh = slices.DeleteFunc(changes.fresh, isOwn)
+				if !own.hasLimitsOf(compared) {
+					changes.withOtherLimits = append(changes.withOtherLimits, own)
+				}
 			} else if err := onOther(line.Name, version); err != nil {
-				return nil, err
+				return changes, err
 			}
 		}
 	}
-	return fresh, nil
+	return changes, nil
 }
 
 // isForDevelopment reports whether the node says that it replaces a changed version.
@@ -215,13 +229,18 @@ func (c *Client) isForDevelopment(ctx context.Context) bool {
 	return c.send(ctx, "GET", "/v1/login", nil, &login) == nil && login.Dev
 }
 
-func (s *sagaSet) store(ctx context.Context, c *Client, sagas []*declaration) error {
-	for _, d := range sagas {
+func (s *sagaSet) store(ctx context.Context, c *Client, changes sagaChanges) error {
+	for _, d := range changes.fresh {
 		var stored wire.Saga
 		if err := d.send(ctx, c, "PUT", "", &stored); err != nil {
 			return err
 		}
 		d.logFindings(s.logger(), stored.Findings)
+	}
+	for _, d := range changes.withOtherLimits {
+		if err := s.storeLimits(ctx, c, d); err != nil {
+			return err
+		}
 	}
 	return nil
 }

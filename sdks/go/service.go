@@ -173,6 +173,8 @@ func (s *Service) accept(answer func(*ServiceCall) (settled, error)) http.Handle
 		}
 		if rejected, ok := errors.AsType[*rejection](err); ok {
 			rejected.writeMarked(w)
+		} else if later, ok := errors.AsType[*RetryLaterError](err); ok {
+			later.write(w)
 		} else if err == errInProgress {
 			const detail = "another attempt of this step has not ended"
 			reject(425, "in_progress", "The step is running.", detail).writeMarked(w)

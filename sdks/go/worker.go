@@ -84,6 +84,8 @@ type Worker struct {
 	isNodeAway atomic.Bool
 	// Whether the node's last response has allowed the names of functions in results.
 	sendsFunctionNames atomic.Bool
+	// Whether the node's last response has allowed `retry_after_ms` in results.
+	sendsRetryAfter atomic.Bool
 	// When the last renewal that got a response was sent.
 	renewedAt atomic.Pointer[time.Time]
 	leaseMs   atomic.Int64
@@ -264,7 +266,7 @@ func (w *Worker) prepare(ctx context.Context, reachWithin time.Duration) error {
 		return fmt.Errorf("a worker cannot start at the resource `%s`: %w",
 			w.sagas.all[0].resource(), failureOf(response))
 	}
-	fresh, err := w.sagas.compare(ctx, w.client, func(name string, version int) error {
+	changes, err := w.sagas.compare(ctx, w.client, func(name string, version int) error {
 		return w.warnOfOpenRuns(ctx, name, version)
 	})
 	if err != nil {
@@ -273,7 +275,7 @@ func (w *Worker) prepare(ctx context.Context, reachWithin time.Duration) error {
 	if err := w.installBarriers(ctx); err != nil {
 		return err
 	}
-	if err := w.sagas.store(ctx, w.client, fresh); err != nil {
+	if err := w.sagas.store(ctx, w.client, changes); err != nil {
 		return err
 	}
 	// The worker is ready now, though its next request may wait for seconds.

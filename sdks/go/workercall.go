@@ -45,8 +45,13 @@ func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
 		result := wire.WorkerResult{Outcome: "failed"}
 		if failure == nil {
 			result = answer.result()
+		} else if later, ok := errors.AsType[*RetryLaterError](failure); ok {
+			result.Exception = w.describeRetryLater(call, failure)
+			result.RetryAfter = later.afterMs()
 		} else {
 			result.Exception = w.describeFailure(ctx, call, served, failure)
+		}
+		if failure != nil {
 			result.Function = reportedName(served.given(call.Verb))
 		}
 		result.Lease = call.Lease
@@ -85,6 +90,14 @@ func (w *Worker) describeFailure(
 	}
 	w.logger().Error("handfast: a function has failed", withFailure(attributesOf(call), failure)...)
 	return exceptionOf(failure, served.given(call.Verb))
+}
+
+// describeRetryLater also logs the request, which is no error, and needs no stack.
+func (w *Worker) describeRetryLater(call *wire.WorkerCall, failure error) *wire.WorkerException {
+	const text = "handfast: a function asks to be called later"
+	w.logger().Debug(text, append(attributesOf(call), "why", failure)...)
+	message := cut(fmt.Sprint(failure), messageBytesMax)
+	return &wire.WorkerException{Type: "RetryLater", Message: message}
 }
 
 func (a workerAnswer) result() wire.WorkerResult {

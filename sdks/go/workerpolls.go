@@ -43,6 +43,7 @@ func (w *Worker) ordersIn(response transport.Response) *wire.WorkerOrders {
 		// A function that ends now must not see the renewal without the loss of its lease.
 		w.noteLosses(&orders)
 		w.sendsFunctionNames.Store(orders.TakesFunctionNames)
+		w.sendsRetryAfter.Store(orders.TakesRetryAfter)
 		return &orders
 	}
 	if problem := response.Problem; problem != nil && isLasting(problemOf(problem)) {
@@ -187,22 +188,36 @@ func isReportRefused(response transport.Response) bool {
 }
 
 func (w *Worker) sendResults(results []wire.WorkerResult) transport.Response {
-	poll := wire.WorkerPoll{Results: results, Stopping: w.taking.Err() != nil}
-	isNamed := func(result wire.WorkerResult) bool { return result.Function != "" }
-	if !slices.ContainsFunc(results, isNamed) {
-		return w.poll(w.requests, poll, transport.OneAttempt)
+	poll := wire.WorkerPoll{Stopping: w.taking.Err() != nil}
+	poll.Results = resultsForNode(results, w.sendsFunctionNames.Load(), w.sendsRetryAfter.Load())
+	response := w.poll(w.requests, poll, transport.OneAttempt)
+	if !isReportRefused(response) || !slices.ContainsFunc(poll.Results, hasNewerField) {
+		return response
 	}
-	if w.sendsFunctionNames.Load() {
-		// An older node, which refuses the names, may have taken over since the last response.
-		if response := w.poll(w.requests, poll, transport.OneAttempt); !isReportRefused(response) {
-			return response
+	// An older node may have taken over since the last response.
+	poll.Results = resultsForNode(results, false, false)
+	return w.poll(w.requests, poll, transport.OneAttempt)
+}
+
+// hasNewerField reports whether an older node would refuse the result.
+func hasNewerField(result wire.WorkerResult) bool {
+	return result.Function != "" || result.RetryAfter != 0
+}
+
+// resultsForNode returns a copy without the fields that the node does not take.
+func resultsForNode(
+	results []wire.WorkerResult, takesFunctionNames, takesRetryAfter bool,
+) []wire.WorkerResult {
+	results = slices.Clone(results)
+	for at := range results {
+		if !takesFunctionNames {
+			results[at].Function = ""
+		}
+		if !takesRetryAfter {
+			results[at].RetryAfter = 0
 		}
 	}
-	poll.Results = slices.Clone(results)
-	for at := range poll.Results {
-		poll.Results[at].Function = ""
-	}
-	return w.poll(w.requests, poll, transport.OneAttempt)
+	return results
 }
 
 func (w *Worker) report(results []wire.WorkerResult) {

@@ -69,6 +69,7 @@ func fillStruct(target reflect.Value, value any, isLiteral bool) {
 	// The SDK sends these outside of the branch, so their tags have no names.
 	places["on_exhausted"] = target.FieldByName("OnExhausted")
 	places["concurrency"] = target.FieldByName("Concurrency")
+	places["limit"] = target.FieldByName("Limit")
 	for name, inner := range fields {
 		fill(places[strings.TrimSuffix(name, "_ms")], inner, isLiteral)
 	}

@@ -204,6 +204,7 @@ func (f hookedFunction) run(
 		Status         int
 		Fail, Later    bool
 		Swallow        bool
+		RetryLater     *int64 `json:"retry_later_ms"`
 	}
 	must(json.NewDecoder(response.Body).Decode(&told))
 	if db.exec != nil {
@@ -224,6 +225,8 @@ func (f hookedFunction) run(
 	switch {
 	case err != nil:
 		return nil, err
+	case told.RetryLater != nil:
+		return nil, handfast.RetryLater(ms(*told.RetryLater))
 	case told.Refuse != nil:
 		return nil, handfast.Refuse(told.Refuse)
 	case told.Fail:
