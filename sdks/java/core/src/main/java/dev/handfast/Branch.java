@@ -228,6 +228,11 @@ public final class Branch extends Fields {
     return new Branch(plus(Wire.Branch.ON_EXHAUSTED, choice.name().toLowerCase(Locale.ROOT)));
   }
 
+  /** Limits its calls over all workers and versions. It is only for a branch of a saga. */
+  public Branch limit(StepLimit limit) {
+    return new Branch(plus(Wire.Branch.LIMIT, limit));
+  }
+
   /** What an undo does that lacks its step's output: {@code wait} or {@code continue}. */
   public Branch withoutOutput(String choice) {
     return new Branch(plus(Wire.Branch.WITHOUT_OUTPUT, choice));

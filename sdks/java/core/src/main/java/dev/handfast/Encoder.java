@@ -29,6 +29,10 @@ record Encoder(JsonCodec codec, boolean isDefinition) {
       throw new IllegalArgumentException(
           "onExhausted is only for the steps of a Saga: remove it, or declare a saga");
     }
+    if (!isDefinition && part instanceof Branch && part.fields.containsKey(Wire.Branch.LIMIT)) {
+      throw new IllegalArgumentException(
+          "limit is only for the steps of a Saga: remove it, or declare a saga");
+    }
     Map<String, Object> tree = new LinkedHashMap<>();
     part.fields.forEach(
         (name, value) -> {

@@ -68,6 +68,8 @@ class OpenApiTest {
             List.of(Responses.create()),
             "Poll",
             List.of(Poll.of("GET /")),
+            "StepLimit",
+            List.of(StepLimit.create()),
             "RunSaga",
             List.of(SagaRun.of("a")));
     for (Map.Entry<String, List<Fields>> type : types.entrySet()) {
@@ -87,8 +89,8 @@ class OpenApiTest {
                 });
       }
       missing.removeAll(LEFT_OUT);
-      // A saga sends it in its defaults.
-      missing.remove("on_exhausted");
+      // A saga sends these in its defaults.
+      missing.removeAll(List.of("on_exhausted", "limit"));
       assertEquals(Set.of(), missing, type.getKey());
     }
   }
@@ -118,7 +120,7 @@ class OpenApiTest {
     Fields first = parts.get(0);
     for (Method method : first.getClass().getMethods()) {
       boolean isForDefinitions =
-          method.getName().equals("onExhausted")
+          Set.of("onExhausted", "limit").contains(method.getName())
               || method.equals(SagaRun.class.getMethod("gid", Template.class));
       if (method.getReturnType() == first.getClass() && !isForDefinitions) {
         all.add(

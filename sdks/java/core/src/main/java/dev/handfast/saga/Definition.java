@@ -81,13 +81,24 @@ final class Definition {
       if ("step".equals(fields.get(Wire.Branch.KIND)) && "pause".equals(onExhausted)) {
         pausingSteps.add(branch);
       }
-      if (fields.remove(Wire.Branch.ON_EXHAUSTED) instanceof String choice) {
-        stepOptions.put(
-            fields.get(Wire.Branch.NAME), Map.of(Wire.StepOptions.ON_EXHAUSTED, choice));
-      }
+      moveStepOptions(fields);
       branches.put(branch, fields);
     }
     checkTypes();
+  }
+
+  /** Moves the options that the node keeps in {@code defaults.steps} out of a branch. */
+  private void moveStepOptions(Map<String, Object> fields) {
+    Map<String, Object> options = new LinkedHashMap<>();
+    if (fields.remove(Wire.Branch.ON_EXHAUSTED) instanceof String choice) {
+      options.put(Wire.StepOptions.ON_EXHAUSTED, choice);
+    }
+    if (fields.remove(Wire.Branch.LIMIT) instanceof Map<?, ?> limit) {
+      options.put(Wire.StepOptions.LIMIT, limit);
+    }
+    if (!options.isEmpty()) {
+      stepOptions.put(fields.get(Wire.Branch.NAME), options);
+    }
   }
 
   /** Returns the definitions by labels such as {@code order@1}, in the order of their versions. */

@@ -1,6 +1,7 @@
 package dev.handfast.saga;
 
 import dev.handfast.Branch;
+import dev.handfast.StepLimit;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.internal.frozen.DroppedResult;
@@ -46,10 +47,18 @@ public final class Delivery<I> extends SagaFunction<I, Void> {
     return this;
   }
 
-  /** Sets how many of its calls run at once in each worker: 1 to 4,096. */
+  /**
+   * Sets how many of its calls run at once in each worker: 1 to 4,096. For a limit over all
+   * workers, use {@link #limit}.
+   */
   public Delivery<I> concurrency(int calls) {
     setConcurrency(calls);
     return this;
+  }
+
+  /** Limits its calls over all workers and versions. */
+  public Delivery<I> limit(StepLimit limit) {
+    return with(branch -> branch.limit(limit));
   }
 
   /** Names the earlier branches whose outputs it reads. */

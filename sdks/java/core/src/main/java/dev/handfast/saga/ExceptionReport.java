@@ -2,6 +2,7 @@ package dev.handfast.saga;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import dev.handfast.internal.RetryRequest;
 import dev.handfast.internal.Wire;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
@@ -39,6 +40,17 @@ final class ExceptionReport {
         message,
         Wire.WorkerException.STACK,
         stack);
+  }
+
+  /** A request to be called later is no error, and needs no stack. */
+  static Map<String, Object> of(RetryRequest later) {
+    return Map.of(
+        Wire.WorkerException.TYPE,
+        "RetryLater",
+        Wire.WorkerException.MESSAGE,
+        cut(later.message(), MESSAGE_BYTES_MAX),
+        Wire.WorkerException.STACK,
+        "");
   }
 
   private static String messageOf(Throwable thrown) {

@@ -11,11 +11,12 @@ import dev.handfast.internal.Transport;
 import dev.handfast.internal.Wire;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
 /**
- * Checks the sagas of a process against the node, and stores the missing ones.
+ * Checks the sagas of a process against the node, and stores the missing ones and changed limits.
  *
  * @param definitions by labels such as {@code order@1}, in the order of their versions
  */
@@ -24,6 +25,7 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
 
   List<UnservedRuns> run() {
     List<Definition> fresh = new ArrayList<>(definitions.values());
+    List<Definition> withOtherLimits = new ArrayList<>();
     List<UnservedRuns> newer = new ArrayList<>();
     List<UnservedRuns> missing = new ArrayList<>();
     for (JsonObject line : list("/v1/sagas")) {
@@ -32,8 +34,12 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
         int version = ((Number) number).intValue();
         Definition own = definitions.get(name + "@" + version);
         if (own != null) {
-          if (isUnchanged(own)) {
+          JsonObject stored = compare(own);
+          if (stored != null) {
             fresh.remove(own);
+            if (!limitsIn(stored).equals(limitsIn(JsonObject.of(own.toTree())))) {
+              withOtherLimits.add(own);
+            }
           }
           continue;
         }
@@ -51,20 +57,54 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
     checkResources(fresh);
     newer.forEach(runs -> LOG.log(Level.WARNING, "another instance must serve a saga: " + runs));
     fresh.forEach(this::store);
+    withOtherLimits.forEach(this::storeLimits);
     return List.copyOf(newer);
   }
 
-  /** Throws if the stored version differs, unless the node would replace it. */
-  private boolean isUnchanged(Definition own) {
+  /**
+   * Returns the stored definition, or null if it differs and the node would replace it. Throws if
+   * it differs in more than the limits of steps.
+   */
+  private JsonObject compare(Definition own) {
     try {
       // Only the node knows which spellings mean the same.
-      Internals.get().send(client, "POST", pathOf(own) + ":compare", own.toTree());
-      return true;
+      return Internals.get()
+          .send(client, "POST", pathOf(own) + ":compare", own.toTree())
+          .object(Wire.Saga.DEFINITION);
     } catch (ProblemException e) {
       if (e.code().equals("saga_version_taken") && isNodeForDevelopment()) {
-        return false;
+        return null;
       }
       throw e;
+    }
+  }
+
+  /** The limits in a definition, by the names of their steps. */
+  private static Map<String, Object> limitsIn(JsonObject definition) {
+    JsonObject defaults = definition.object(Wire.SagaDefinition.DEFAULTS);
+    JsonObject steps = defaults == null ? null : defaults.object(Wire.Defaults.STEPS);
+    if (steps == null) {
+      return Map.of();
+    }
+    Map<String, Object> limits = new HashMap<>();
+    for (String step : steps.map().keySet()) {
+      if (steps.object(step).get(Wire.StepOptions.LIMIT) instanceof Map<?, ?> limit) {
+        limits.put(step, limit);
+      }
+    }
+    return limits;
+  }
+
+  /** A token that may not store sagas gets only a warning, because it may run a stored version. */
+  private void storeLimits(Definition definition) {
+    try {
+      put(definition);
+    } catch (ProblemException e) {
+      if (e.status() != 403) {
+        throw e;
+      }
+      definition.warn(
+          "the node keeps other limits of steps: apply the saga with the role `operate`");
     }
   }
 
@@ -175,12 +215,16 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
     return "/v1/sagas/" + definition.saga().name();
   }
 
-  private void store(Definition definition) {
+  private JsonObject put(Definition definition) {
     NodeRequest request =
         NodeRequest.of("PUT", pathOf(definition), definition.toTree())
             .headers(definition.saga().markedRoute());
     Response response = Internals.get().transport(client).send(request);
-    for (JsonObject finding : Internals.get().decode(response, "PUT").objects(Wire.Saga.FINDINGS)) {
+    return Internals.get().decode(response, "PUT");
+  }
+
+  private void store(Definition definition) {
+    for (JsonObject finding : put(definition).objects(Wire.Saga.FINDINGS)) {
       definition.warn(describe(finding));
     }
   }

@@ -54,7 +54,8 @@ public final class SagaHandler implements Handler {
 
   /**
    * The call for start-up. It checks the sagas against the node, and then stores those that are
-   * missing, which needs the role {@code operate}. Nothing is stored unless all checks pass.
+   * missing or have other limits, which needs the role {@code operate}. Nothing is stored unless
+   * all checks pass.
    *
    * @return the open runs of later versions, which other instances must serve. They are also logged
    * @throws MissingHandlersException if open runs need an earlier version, or another saga

@@ -2,6 +2,7 @@ package dev.handfast.saga;
 
 import dev.handfast.Branch;
 import dev.handfast.OnExhausted;
+import dev.handfast.StepLimit;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.internal.frozen.DroppedResult;
@@ -67,10 +68,18 @@ public final class TransactionStep<I, O> extends SagaFunction<I, O> {
     return this;
   }
 
-  /** Sets how many of its calls run at once in each worker: 1 to 4,096. Undos are not limited. */
+  /**
+   * Sets how many of its calls run at once in each worker: 1 to 4,096. Undos are not limited. For a
+   * limit over all workers, use {@link #limit}.
+   */
   public TransactionStep<I, O> concurrency(int calls) {
     setConcurrency(calls);
     return this;
+  }
+
+  /** Limits its calls over all workers and versions. */
+  public TransactionStep<I, O> limit(StepLimit limit) {
+    return with(branch -> branch.limit(limit));
   }
 
   /** Replaces {@link Saga#onExhausted} for this step. */

@@ -3,6 +3,7 @@ package dev.handfast.saga;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.RetryRequest;
 import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.Responses;
 import dev.handfast.service.Handler;
@@ -11,6 +12,7 @@ import dev.handfast.service.ServiceCall;
 import java.io.ByteArrayInputStream;
 import java.lang.System.Logger.Level;
 import java.util.Map;
+import java.util.Optional;
 import java.util.TreeMap;
 import java.util.concurrent.TimeUnit;
 
@@ -91,6 +93,12 @@ final class WorkerCall {
       boolean needsUndo = function instanceof ExternalStep && !isUndo() && mayHaveRun;
       return WorkerResult.refused(lease(), response.body(), needsUndo);
     }
+    String name = function != null && isUndo() ? function.undoName : null;
+    Optional<RetryRequest> later = RetryRequest.in(failure);
+    if (later.isPresent()) {
+      LOG.log(Level.DEBUG, () -> this + " asks to be called later: " + later.get().message());
+      return WorkerResult.retryLater(lease(), later.get()).withFunction(name);
+    }
     Throwable thrown =
         failure != null ? failure : new IllegalStateException(new String(response.body(), UTF_8));
     StopReason reason = cancellation.reason().orElse(null);
@@ -99,7 +107,6 @@ final class WorkerCall {
     } else {
       LOG.log(Level.WARNING, this + " was stopped, because " + reason.explanation, thrown);
     }
-    String name = function != null && isUndo() ? function.undoName : null;
     return WorkerResult.failed(lease(), thrown, reason).withFunction(name);
   }
 

@@ -41,6 +41,7 @@ final class WorkerRequests {
   private final AtomicBoolean isNodeAway = new AtomicBoolean();
   private volatile boolean isStopping;
   private volatile boolean takesFunctionNames;
+  private volatile boolean takesRetryAfter;
   private volatile long leaseMs;
   private volatile long renewedAtNanos;
 
@@ -122,17 +123,15 @@ final class WorkerRequests {
   }
 
   Response report(List<WorkerResult> results) {
-    if (results.stream().noneMatch(WorkerResult::hasFunction)) {
-      return sendResults(results);
+    List<WorkerResult> sent =
+        results.stream().map(it -> it.forNode(takesFunctionNames, takesRetryAfter)).toList();
+    Response response = sendResults(sent);
+    boolean isRefused = response.status() == 400 || response.status() == 422;
+    if (!isRefused || sent.stream().noneMatch(WorkerResult::hasNewerField)) {
+      return response;
     }
-    if (takesFunctionNames) {
-      Response response = sendResults(results);
-      // An older node, which refuses the names, may have taken over since the last response.
-      if (response.status() != 400 && response.status() != 422) {
-        return response;
-      }
-    }
-    return sendResults(results.stream().map(result -> result.withFunction(null)).toList());
+    // An older node may have taken over since the last response.
+    return sendResults(results.stream().map(it -> it.forNode(false, false)).toList());
   }
 
   private Response sendResults(List<WorkerResult> results) {
@@ -149,6 +148,7 @@ final class WorkerRequests {
     JsonObject body = response.isSuccess() ? JsonObject.parse(response.body()) : null;
     if (body != null && body.number(Wire.WorkerOrders.LEASE_MS) > 0) {
       takesFunctionNames = body.flag(Wire.WorkerOrders.TAKES_FUNCTION_NAMES);
+      takesRetryAfter = body.flag(Wire.WorkerOrders.TAKES_RETRY_AFTER);
       if (isNodeAway.compareAndSet(true, false)) {
         LOG.log(Level.INFO, "worker " + name + " works with the node again");
       }

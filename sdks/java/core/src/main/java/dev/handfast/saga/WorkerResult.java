@@ -3,6 +3,7 @@ package dev.handfast.saga;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.handfast.internal.Json;
+import dev.handfast.internal.RetryRequest;
 import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.Outputs;
 import java.lang.System.Logger.Level;
@@ -55,6 +56,19 @@ record WorkerResult(Map<String, Object> fields) {
             exception));
   }
 
+  static WorkerResult retryLater(String lease, RetryRequest later) {
+    return new WorkerResult(
+        Map.of(
+            Wire.WorkerResult.LEASE,
+            lease,
+            Wire.WorkerResult.OUTCOME,
+            "failed",
+            Wire.WorkerResult.EXCEPTION,
+            ExceptionReport.of(later),
+            Wire.WorkerResult.RETRY_AFTER_MS,
+            later.afterMs()));
+  }
+
   static WorkerResult notStarted(String lease) {
     return new WorkerResult(
         Map.of(Wire.WorkerResult.LEASE, lease, Wire.WorkerResult.OUTCOME, "not_started"));
@@ -91,8 +105,22 @@ record WorkerResult(Map<String, Object> fields) {
     return with(Wire.WorkerResult.NEEDS_UNDO, true);
   }
 
-  boolean hasFunction() {
-    return fields.containsKey(Wire.WorkerResult.FUNCTION);
+  /** A copy without the fields that the node does not take. */
+  WorkerResult forNode(boolean takesFunctionNames, boolean takesRetryAfter) {
+    Map<String, Object> kept = new HashMap<>(fields);
+    if (!takesFunctionNames) {
+      kept.remove(Wire.WorkerResult.FUNCTION);
+    }
+    if (!takesRetryAfter) {
+      kept.remove(Wire.WorkerResult.RETRY_AFTER_MS);
+    }
+    return new WorkerResult(kept);
+  }
+
+  /** Whether an older node would refuse it. */
+  boolean hasNewerField() {
+    return fields.containsKey(Wire.WorkerResult.FUNCTION)
+        || fields.containsKey(Wire.WorkerResult.RETRY_AFTER_MS);
   }
 
   /** Null removes the name of the function. */

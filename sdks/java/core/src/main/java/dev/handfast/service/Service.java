@@ -8,6 +8,7 @@ import dev.handfast.JsonCodec;
 import dev.handfast.ProblemException;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.Json;
+import dev.handfast.internal.RetryRequest;
 import dev.handfast.internal.Trace;
 import dev.handfast.internal.Transport;
 import dev.handfast.internal.Wire;
@@ -51,6 +52,7 @@ public final class Service {
      * Returns the output, which is sent as JSON unless it is null.
      *
      * @throws Refused to refuse the call. After any other exception the node calls again
+     * @throws RetryLater to be called again after a time
      */
     Object run(Connection connection, ServiceCall call) throws Exception;
   }
@@ -242,6 +244,10 @@ public final class Service {
       LOG.log(Level.WARNING, "a call is not valid", e);
       return Responses.badCall(e.getMessage());
     } catch (Throwable e) {
+      Optional<RetryRequest> later = RetryRequest.in(e);
+      if (later.isPresent()) {
+        return Responses.retryLater(later.get().afterMs());
+      }
       // Also an Error: the server's response to it could pass for a refusal or a success.
       if (e instanceof InterruptedException) {
         Thread.currentThread().interrupt();

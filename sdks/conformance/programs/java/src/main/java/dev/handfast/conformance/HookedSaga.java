@@ -2,6 +2,7 @@ package dev.handfast.conformance;
 
 import dev.handfast.Branch;
 import dev.handfast.OnExhausted;
+import dev.handfast.StepLimit;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.saga.Output;
@@ -10,6 +11,7 @@ import dev.handfast.saga.Saga;
 import dev.handfast.saga.SagaCall;
 import dev.handfast.service.Database;
 import dev.handfast.service.Refused;
+import dev.handfast.service.RetryLater;
 import java.math.BigDecimal;
 import java.net.URI;
 import java.net.http.HttpRequest;
@@ -31,7 +33,8 @@ final class HookedSaga {
   record Order(String note, int count, BigDecimal price, List<String> lines) {}
 
   private static final Set<String> NO_OPTIONS =
-      Set.of("name", "function", "needs", "undo", "timeout", "on_exhausted", "concurrency");
+      Set.of(
+          "name", "function", "needs", "undo", "timeout", "on_exhausted", "concurrency", "limit");
 
   private final Saga<Order> saga;
   private final Database database;
@@ -87,10 +90,14 @@ final class HookedSaga {
     UnaryOperator<Branch> options = branch -> reader.fill(branch, fields, NO_OPTIONS);
     Function function = new Function(fields);
     var concurrency = Optional.ofNullable((Long) fields.get("concurrency")).map(Long::intValue);
+    Optional<StepLimit> limit =
+        Optional.ofNullable(fields.object("limit"))
+            .map(given -> reader.fill(StepLimit.create(), given, Set.of()));
     switch (fields.text("function")) {
       case "transaction" -> {
         var step = saga.transaction(name, Object.class, database, function::act);
         concurrency.ifPresent(step::concurrency);
+        limit.ifPresent(step::limit);
         onExhaustedIn(fields).ifPresent(step::onExhausted);
         return (fields.flag("undo") ? step.undo(function::undo) : step).needs(needs).with(options);
       }
@@ -100,6 +107,7 @@ final class HookedSaga {
                 ? saga.external(name, Object.class, call -> function.act(null, call))
                 : saga.external(name, Object.class, database, call -> function.act(null, call));
         concurrency.ifPresent(step::concurrency);
+        limit.ifPresent(step::limit);
         onExhaustedIn(fields).ifPresent(step::onExhausted);
         if (fields.get("timeout") instanceof String time) {
           step.timeout(Duration.parse("PT" + time));
@@ -112,11 +120,13 @@ final class HookedSaga {
       case "after_commit" -> {
         var delivery = saga.afterCommit(name, database, function::act);
         concurrency.ifPresent(delivery::concurrency);
+        limit.ifPresent(delivery::limit);
         return delivery.needs(needs).with(options);
       }
       case "after_abort" -> {
         var delivery = saga.afterAbort(name, database, function::act);
         concurrency.ifPresent(delivery::concurrency);
+        limit.ifPresent(delivery::limit);
         return delivery.needs(needs).with(options);
       }
       default -> {
@@ -182,7 +192,9 @@ final class HookedSaga {
       if (told.get("pause") instanceof String url) {
         Server.get(url);
       }
-      if (told.get("refuse") != null) {
+      if (told.get("retry_later_ms") instanceof Long time) {
+        throw new RetryLater(Duration.ofMillis(time));
+      } else if (told.get("refuse") != null) {
         throw new Refused(told.get("refuse"));
       } else if (told.flag("fail")) {
         throw new OwnError();

@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.Wire;
 import dev.handfast.service.Handler.Response;
+import java.math.BigDecimal;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.Map;
@@ -23,6 +24,16 @@ public final class Responses {
   /** The mark of a 425, after which the node calls again without counting an attempt. */
   public static Map<String, String> markForRetry(String answer) {
     return Map.of(ANSWER, answer, "Retry-After", "0.5");
+  }
+
+  /**
+   * Responds as for a step in progress. After {@code not-started} or a 429, the node would leave
+   * out the undo of an external step, which may have done a part of its work.
+   */
+  public static Response retryLater(long afterMs) {
+    String seconds = BigDecimal.valueOf(afterMs, 3).stripTrailingZeros().toPlainString();
+    Map<String, String> headers = Map.of(ANSWER, "in-progress", "Retry-After", seconds);
+    return problem(425, headers, "retry_later", "The handler asks to be called later.");
   }
 
   static Response json(int status, Map<String, String> headers, byte[] body) {
