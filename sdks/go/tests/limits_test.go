@@ -54,7 +54,10 @@ func TestLimitsAreAddedChangedAndRemovedWithoutANewVersion(t *testing.T) {
 	}{
 		{stepLimit{}, without},
 		{stepLimit{Concurrency: 3}, fmt.Sprintf(with, `{"concurrency":3}`)},
-		{stepLimit{Concurrency: 4, Rate: "5/s"}, fmt.Sprintf(with, `{"concurrency":4,"rate":"5/s"}`)},
+		{
+			stepLimit{Concurrency: 4, Rate: "5/s"},
+			fmt.Sprintf(with, `{"concurrency":4,"rate":"5/s"}`),
+		},
 		{stepLimit{}, without},
 	}
 	inWorkers := handfast.SagaConfig{Name: rand.Text(), Version: 1}
