@@ -100,7 +100,7 @@ impl ScopedApi<'_> {
         trace: &Trace,
         permit: &dyn Permit,
     ) -> Result<wire::TransactionView, Problem> {
-        let begin = self.checked_begin(wanted.clone(), trace, permit)?;
+        let begin = self.plan_transaction(wanted.clone(), trace, permit)?;
         self.api.isolation.check_snapshot_gid(&begin).await?;
         wanted.gid = Some(begin.gid.clone());
         let call = ReadSnapshot(wanted);
@@ -113,7 +113,7 @@ impl ScopedApi<'_> {
         ReadSnapshot(wanted): ReadSnapshot,
     ) -> Result<wire::TransactionView, Problem> {
         self.api.role.ownership().check().await?;
-        let begin = self.checked_begin(wanted, &Trace::default(), &Unlimited)?;
+        let begin = self.plan_transaction(wanted, &Trace::default(), &Unlimited)?;
         self.api.isolation.read_snapshot(begin).await
     }
 }

@@ -61,9 +61,9 @@ impl ScopedApi<'_> {
         let owner = wanted.owner.clone().filter(|_| wanted.joinable);
         let is_try = wanted.owner.is_some();
         let asks = wanted.ask.is_some();
-        let mut begin = self.checked_begin(wanted, trace, permit)?;
+        let mut begin = self.plan_transaction(wanted, trace, permit)?;
         begin.is_new |= is_new;
-        self.fix_starts(&mut begin, 0).await?;
+        self.pin_started_versions(&mut begin, 0).await?;
         let gid = begin.gid.clone();
         let mut opened = match is_try {
             true => match self.open_try(begin, trace).await {

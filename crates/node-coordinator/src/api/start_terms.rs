@@ -25,7 +25,7 @@ use crate::{
 impl ScopedApi<'_> {
     /// Fixes the starts of a transaction to which `depth` starts have led. A repeated request gets
     /// the answer of its transaction, also if a new one would be refused.
-    pub async fn fix_starts(self, begin: &mut Begin, depth: u32) -> Result<(), Problem> {
+    pub async fn pin_started_versions(self, begin: &mut Begin, depth: u32) -> Result<(), Problem> {
         // Boxed, because every request holds this future, and few come there.
         if has_starts(begin)
             && let Err(refusal) = Box::pin(self.fix_new_starts(begin, depth)).await

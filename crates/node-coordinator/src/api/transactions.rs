@@ -106,7 +106,7 @@ impl ScopedApi<'_> {
                     return Box::pin(self.open((wanted, is_new), trace, permit)).await;
                 }
                 let gid = wanted.gid.clone();
-                let mut begin = match self.checked_begin(wanted, trace, permit) {
+                let mut begin = match self.plan_transaction(wanted, trace, permit) {
                     Ok(begin) => begin,
                     Err(refusal) => {
                         let explained = self.api.explain_refused_values(gid.as_deref(), refusal);
@@ -114,7 +114,7 @@ impl ScopedApi<'_> {
                     }
                 };
                 begin.is_new |= is_new;
-                self.fix_starts(&mut begin, 0).await?;
+                self.pin_started_versions(&mut begin, 0).await?;
                 self.api.check_and_begin(begin, trace).await
             };
             self.api.role.run_or_forward(wanted, forwarded, here).await
@@ -124,7 +124,7 @@ impl ScopedApi<'_> {
 
     /// Checks a request to begin a transaction, and prepares it for its wait. Its labels must be
     /// checked already.
-    pub fn checked_begin(
+    pub fn plan_transaction(
         self,
         mut wanted: wire::TransactionRequest,
         trace: &Trace,

@@ -3,13 +3,14 @@
 //!
 //! A start makes these stops, and only the last one changes anything:
 //!
-//! | stop | job |
-//! |---|---|
-//! | [`Definitions::start`] | brings the start to the node that holds its gid |
-//! | [`HeldStart::respond`] | gives a start whose run was restarted the newest try |
-//! | [`HeldStart::begin_or_repeat`] | chooses the version: today's, or that of the repeated run |
-//! | [`HeldStart::plan`] | checks the input, and turns the definition into a transaction |
-//! | the coordinator's `check_and_begin` | refuses a start while full, or gives it to the machine |
+//! 1. [`Definitions::start`] brings it to the node that holds its gid.
+//! 2. [`StartAtHolder::run_or_newest_try`] gives it the newest try, if its run was restarted.
+//! 3. [`StartAtHolder::begin_or_repeat`] chooses the version: today's, or that of the repeated run.
+//! 4. [`StartAtHolder::begin_version`] calls the coordinator, after [`StartAtHolder::plan`] has
+//!    checked the input and has turned the definition into a transaction.
+//! 5. The coordinator's `pin_started_versions` chooses the versions of the sagas that this run will
+//!    start, and its `check_and_begin` refuses what the node cannot take now.
+//! 6. The coordinator's `submit_and_wait` gives the transaction to the machine.
 
 mod forward;
 mod other_version;
@@ -82,7 +83,7 @@ impl Start {
 /// A start at the node that holds its gid. Its request is passed separately, because a stop may try
 /// it with several versions.
 #[derive(Clone, Copy)]
-pub(super) struct HeldStart<'a> {
+pub(super) struct StartAtHolder<'a> {
     /// The sagas, within the start's scope.
     pub(super) definitions: &'a Definitions,
     pub(super) start: &'a Start,
@@ -109,7 +110,7 @@ impl Definitions {
             definitions.scope.check_saga("name", &start.saga)?;
             request.gid.iter().try_for_each(|gid| definitions.scope.check_name("gid", gid))?;
             definitions.refresh().await?;
-            HeldStart::new(definitions, &start, permit).respond(request).await
+            StartAtHolder::new(definitions, &start, permit).run_or_newest_try(request).await
         };
         // These two have gone to the holder already, to read its log.
         if matches!(start.origin, Origin::Commit(_) | Origin::Restart(_)) {
@@ -125,19 +126,23 @@ impl Definitions {
         let definitions = &self.within(&start.scope);
         let request = std::mem::take(&mut start.request);
         let is_older = matches!(&start.origin, Origin::Commit(terms) if terms.is_older);
-        let begin = HeldStart::new(definitions, &start, &Unlimited).plan(request, is_older).await?;
+        let begin =
+            StartAtHolder::new(definitions, &start, &Unlimited).plan(request, is_older).await?;
         self.transactions.coordinator().api().check_before_begin(begin.clone()).await?;
         Ok(begin)
     }
 }
 
-impl<'a> HeldStart<'a> {
+impl<'a> StartAtHolder<'a> {
     fn new(definitions: &'a Definitions, start: &'a Start, permit: &'a dyn Permit) -> Self {
         Self { definitions, start, restarted_fingerprint: None, permit }
     }
 
     /// The caller's response: the run, or its newest try if an operator has restarted it.
-    async fn respond(&self, request: wire::RunRequest) -> Result<wire::TransactionView, Problem> {
+    async fn run_or_newest_try(
+        &self,
+        request: wire::RunRequest,
+    ) -> Result<wire::TransactionView, Problem> {
         let Self { definitions, start, .. } = *self;
         let follows_restarts =
             request.gid.is_some() && matches!(start.origin, Origin::Request | Origin::Commit(_));

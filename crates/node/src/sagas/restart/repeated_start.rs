@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 use tokio::time::{Instant, sleep};
 
 use super::{input_of, saga_of};
-use crate::sagas::start::HeldStart;
+use crate::sagas::start::StartAtHolder;
 
 /// The longest pause between two looks at the newest try.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
@@ -34,7 +34,7 @@ impl WantedResponse {
     }
 }
 
-impl HeldStart<'_> {
+impl StartAtHolder<'_> {
     /// The response to a start whose gid has a later try from a restart; `None` if it has none.
     /// Such a start begins nothing, because the log may forget its gid at any moment.
     pub(crate) async fn repeat_of_restarted(

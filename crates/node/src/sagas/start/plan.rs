@@ -19,14 +19,14 @@ use handfast_node_coordinator::{
 use handfast_saga::{pausing_steps, with_all_default_rules};
 use handfast_wire as wire;
 
-use super::{AbortedRun, HeldStart, Origin};
+use super::{AbortedRun, Origin, StartAtHolder};
 use crate::sagas::{StoredVersion, found, restart::input_of};
 
 /// Ends the fingerprint of a run whose request asked for another version than the last one. A
 /// request without a version is no repeat of that.
 pub(super) const OLDER_VERSION: &str = "-older";
 
-impl HeldStart<'_> {
+impl StartAtHolder<'_> {
     /// Checks the request, and turns it into the transaction that runs its version.
     pub(super) async fn plan(
         &self,
@@ -75,7 +75,7 @@ impl HeldStart<'_> {
         wanted.wait = wait;
         wanted.ack = ack;
         let mut begin =
-            definitions.transactions.unscoped().checked_begin(wanted, &start.trace, permit)?;
+            definitions.transactions.unscoped().plan_transaction(wanted, &start.trace, permit)?;
         begin.is_new = is_new;
         // A run that a release with other defaults has begun must still be found by its repeat.
         let rules = definitions.transactions.rules();

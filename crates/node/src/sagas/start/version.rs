@@ -9,7 +9,7 @@ use std::time::Duration;
 use handfast_node_base::problem::Problem;
 use handfast_wire as wire;
 
-use super::{HeldStart, Origin, plan::OLDER_VERSION};
+use super::{Origin, StartAtHolder, plan::OLDER_VERSION};
 use crate::sagas::restart::WantedResponse;
 
 /// The longest wait of a delivered start for locks. It is retried, and others need its place.
@@ -24,7 +24,7 @@ struct ChosenVersion {
     is_older: bool,
 }
 
-impl HeldStart<'_> {
+impl StartAtHolder<'_> {
     /// Begins the run, or finds the run that the request repeats, in whichever version that is.
     pub(in crate::sagas) async fn begin_or_repeat(
         &self,
@@ -111,7 +111,7 @@ impl HeldStart<'_> {
             depth = terms.depth;
         }
         let transactions = &self.definitions.transactions;
-        transactions.api_within(&self.start.scope).fix_starts(&mut begin, depth).await?;
+        transactions.api_within(&self.start.scope).pin_started_versions(&mut begin, depth).await?;
         transactions.coordinator().api().check_and_begin(begin, &self.start.trace).await
     }
 }
