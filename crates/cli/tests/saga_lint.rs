@@ -33,7 +33,10 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let directory = tempfile::tempdir().unwrap();
+        Self::over(tempfile::tempdir().unwrap())
+    }
+
+    fn over(directory: tempfile::TempDir) -> Self {
         let resources = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = resources.local_addr().unwrap().to_string();
         thread::spawn(move || resources.incoming().for_each(drop));
@@ -124,4 +127,22 @@ fn only_the_node_knows_the_kind_of_a_resource() {
     }
     let (code, text) = world.saga(&["apply"], &at_database);
     assert!(code != 0 && text.contains("`bank` is not a service"), "{text}");
+}
+
+#[test]
+fn a_stored_version_is_applied_again_after_its_date_has_passed() {
+    let wait = json!({ "name": "open", "kind": "wait", "until": "2020-01-01T00:00:00Z" });
+    let mut sale = json!({ "name": "sale", "version": 1, "branches": [wait] });
+    let stored = json!({ "definition": sale, "findings": [], "applied_at_ms": 1 });
+    let directory = tempfile::tempdir().unwrap();
+    let sagas = directory.path().join("data/sagas");
+    std::fs::create_dir_all(&sagas).unwrap();
+    std::fs::write(sagas.join("sale.1.json"), stored.to_string()).unwrap();
+    let world = World::over(directory);
+
+    let (code, text) = world.saga(&["apply"], &sale.to_string());
+    assert!(code == 0 && text.contains("sale 1 is stored"), "{text}");
+    sale["version"] = json!(2);
+    let (code, text) = world.saga(&["apply"], &sale.to_string());
+    assert!(code == 2 && text.contains("[bad_time]"), "{text}");
 }

@@ -109,12 +109,12 @@ pub(super) fn save(file: &Path, svg: &str, output: &Output) -> Result<(), Failur
 
 async fn apply(hf: &Handfast, file: &Path, output: &Output) -> Result<Exit, Failure> {
     let definition: Definition = file::parsed(file)?;
-    // The node checks it too, but reports only the first error.
-    let errors = lint::errors(&definition, now_ms());
-    if !errors.is_empty() {
-        return Err(cannot_run(&errors));
-    }
-    let saga = hf.sagas().store(&definition).await?;
+    // The node reports only the first error. But it is asked first, because it accepts a version
+    // that it has stored already, even if no run of it could start today.
+    let saga = hf.sagas().store(&definition).await.map_err(|error| {
+        let errors = lint::errors(&definition, now_ms());
+        if errors.is_empty() { error.into() } else { cannot_run(&errors) }
+    })?;
     output.data(&saga, page::applied);
     Ok(Exit::Ok)
 }
