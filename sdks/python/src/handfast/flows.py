@@ -23,8 +23,10 @@ from .wire import FlowRun as FlowRun
 from .wire import FlowRunList as FlowRunList
 from .wire import FlowRunSummary as FlowRunSummary
 from .wire import FlowState as FlowState
+from .wire import Message as Message
 from .wire import OnOverdue as OnOverdue
 from .wire import OpenRuns as OpenRuns
+from .wire import SagaFinding as SagaFinding
 
 Start = Literal["start", "end"] | int
 
