@@ -202,6 +202,20 @@ async fn a_data_directory_of_format_13_opens() {
     assert_eq!(gids.collect::<Vec<_>>(), ["order:try2", "order"]);
 }
 
+/// The step `seat` has a limit, and `charge` is suspended.
+#[tokio::test]
+async fn limits_and_suspensions_of_their_first_format_open() {
+    let service = Service::start(|_| (200, json!({}))).await;
+    let dir = data_directory(&[("call-rules-1", "data/sagas")]);
+    let world = World::over(dir, &[("resources.svc.url", service.url.as_str())]);
+    let saga = world.get("/v1/sagas/booking").await.body;
+    let limit = &saga["definition"]["defaults"]["steps"]["seat"]["limit"];
+    assert_eq!(limit, &json!({ "concurrency": 3, "rate": "5/s" }), "{saga}");
+    let suspension = json!({ "saga": "booking", "step": "charge",
+        "reason": "the provider's maintenance", "since_ms": 1_799_097_784_426_u64 });
+    assert_eq!(world.get("/v1/suspensions").await.body, json!([suspension]));
+}
+
 async fn opens(format: &str) -> World {
     let service = Service::start(|_| (200, json!({ "id": 7 }))).await;
     let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
