@@ -1,5 +1,7 @@
 //! Backups, restores and moves of everything that a node of Handfast stores.
 //!
+//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//!
 //! 1. [`Cut`]: a [storage](handfast_storage::Storage) at one moment, as a stream of bytes.
 //! 2. [`Reader`]: reads and checks such a stream. It [verifies](Reader::verify) it, or
 //!    [copies](Reader::copy) it into [new files](NewFile).

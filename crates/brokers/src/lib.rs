@@ -1,5 +1,7 @@
 //! Message brokers behind one contract: Kafka, RabbitMQ and NATS JetStream.
 //!
+//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//!
 //! A broker takes messages and hands them out, each at least once. It never prepares. The
 //! conformance suite in `tests` checks on real servers what [`Broker`] promises.
 #![forbid(unsafe_code)]

@@ -1,5 +1,7 @@
 //! The Rust client of Handfast, and the wire types that it shares with the server.
 //!
+//! This crate is for users. Its public names keep working in every later release.
+//!
 //! ```no_run
 //! use handfast_client::{Handfast, Outcome, params};
 //!

@@ -1,5 +1,7 @@
 //! The core of Handfast: state machines without clocks, threads, randomness or I/O.
 //!
+//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//!
 //! Read in this order: [`machine`] defines a machine and the write-ahead contract; [`transaction`]
 //! is two-phase commit with presumed abort; [`shard`] is Handfast's own participant; [`protocol`]
 //! holds the two other commit protocols, which both of them support; [`orphans`] finds branches

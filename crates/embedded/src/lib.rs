@@ -1,6 +1,8 @@
 //! The client of Handfast, connected to a node in the same process. It needs no port and no second
 //! process.
 //!
+//! This crate is for users. Its public names keep working in every later release.
+//!
 //! ```no_run
 //! use handfast_embedded::Settings;
 //!

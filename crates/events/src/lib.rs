@@ -1,5 +1,7 @@
 //! The event store of Handfast: facts in one order, that take part in transactions.
 //!
+//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//!
 //! Read in this order:
 //!
 //! 1. [`store`]: the contract, with everything that an engine promises, and [`query`] and

@@ -1,5 +1,7 @@
 //! Finds the anomalies of isolation in a history of appends and reads.
 //!
+//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//!
 //! No element is appended to a key twice, and a read returns all elements of its key. So a read
 //! tells who wrote before it, who wrote after it, and for a list in which order. These are the
 //! dependencies of Adya's *Weak Consistency* (1999). The history is serializable only if they have

@@ -1,5 +1,7 @@
 //! The log of Handfast.
 //!
+//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//!
 //! Only the log is durable. It holds records in one order. Every machine has a stream, and every
 //! record belongs to one stream. Read in this order:
 //!

@@ -1,5 +1,7 @@
 //! The coordinator of a node: runs transactions, and recovers them.
 //!
+//! This crate is a part of `handfast-node`, which re-exports what other programs may use.
+//!
 //! Decisions are in the partition's log, and nowhere else. The coordinator holds only the callers
 //! that wait, the calls that run, and the last known state of the resources. Each of its parts
 //! imports only those below it: see `ARCHITECTURE.md`. The handles here have no logic.

@@ -1,5 +1,7 @@
 //! A node of Handfast as a library. It knows neither HTTP nor its disk.
 //!
+//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//!
 //! A [`Node`] is opened over a [`Storage`](handfast_storage::Storage), has a handle for each
 //! feature, and is closed again. The handles take and return the types of `handfast-wire`, check
 //! their input, and fail with a [`Problem`]. Most programs use them through the client of

@@ -1,4 +1,5 @@
 //! Participants: the systems that prepare, commit and abort branches.
+//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
 //!
 //! One trait, [`Participant`], and its adapters. What they promise is written at the trait, and the
 //! conformance suite in `tests` checks it on real servers. A service prepares nothing: it is only

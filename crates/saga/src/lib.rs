@@ -1,5 +1,7 @@
 //! Sagas: reads, checks, runs and draws their definitions.
 //!
+//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//!
 //! Everything is pure: text and wire types in, wire types and text out. The node and the command
 //! line use the same functions, so they report the same about a definition.
 

@@ -1,5 +1,7 @@
 //! Schemas of JSON data, and everything that decides something about them. There is no I/O here.
 //!
+//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//!
 //! Read in this order:
 //!
 //! 1. [`Schema`]: one JSON Schema, compiled, with limits for its size and for the time of a check.

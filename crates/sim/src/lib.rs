@@ -1,5 +1,7 @@
 //! Simulation and model checking of the production machines.
 //!
+//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//!
 //! [`mod@walk`] takes random schedules of large worlds, [`check`] takes every schedule of a small
 //! one, and the [`lab`] measures commit protocols and locks in virtual time. All of them drive the
 //! same simulated nodes, see [`world`]. Locks, idempotency keys and consumer groups have models of
