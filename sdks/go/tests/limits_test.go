@@ -172,7 +172,9 @@ func TestAHandlerThatRetriesLaterNamesTheTime(t *testing.T) {
 
 func TestRetryingLaterIsAnOrdinaryFailureForAnOlderNode(t *testing.T) {
 	proxy := httputil.NewSingleHostReverseProxy(must(url.Parse(node.URL)))
-	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(502) }
+	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) {
+		w.WriteHeader(http.StatusBadGateway)
+	}
 	proxy.ModifyResponse = func(response *http.Response) error {
 		defer response.Body.Close()
 		body, err := io.ReadAll(response.Body)
