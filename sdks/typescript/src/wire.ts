@@ -3284,8 +3284,8 @@ export type StepFailure = {
 };
 
 /**
- * How many calls of a step's action may be made, over all runs, versions, workers and nodes. A call
- * that waits for the limit uses no attempts and no time. Undos are not limited.
+ * How many calls of a step's action may be made, over all runs, versions, workers and nodes. A
+ * call that waits for the limit uses no attempts and no time. Undos are not limited.
  */
 export type StepLimit = {
   /** The most calls at once, from 1 to 10000. If absent, any number. */
