@@ -338,6 +338,9 @@ mod tests {
             filling: Filling::default(),
             queue: None,
             permit: None,
+            step: String::new(),
+            limit: Default::default(),
+            waits_without_limit: false,
         }
     }
 
