@@ -30,7 +30,8 @@ fn the_order_flow_is_clean_as_yaml_and_as_json() {
 fn an_unknown_field_has_its_place_and_the_known_names() {
     let error = parse(&ORDER.replace("all_of", "al_of")).unwrap_err();
     assert_eq!(error.at, Some((7, 33)));
-    assert!(error.why.ends_with("there may be `one_of`, `all_of` and `within_ms`"), "{error}");
+    let advice = "there may be `one_of`, `all_of` and `within_ms`; did you mean `all_of`?";
+    assert!(error.why.ends_with(advice), "{error}");
 }
 
 #[test]
