@@ -29,7 +29,7 @@ pub fn interval(rate: &str) -> Result<Duration, &'static str> {
 
 /// Whether a branch makes calls that can wait for a limit or a suspension.
 pub fn has_action(branch: &Branch) -> bool {
-    branch.act.is_some() || branch.attempt.is_some() || branch.message.is_some()
+    branch.act.is_some() || branch.message.is_some()
 }
 
 /// Removes the limits from a definition, and returns them. What is left is the version.
@@ -76,7 +76,7 @@ pub(crate) fn errors(branches: &[Branch], defaults: Option<&Defaults>) -> Vec<Sa
 
 fn check(branch: &Branch, limit: &StepLimit) -> Result<(), String> {
     if !has_action(branch) {
-        return Err("only a step, a reservation or a delivery can have `limit`: remove it".into());
+        return Err("only a step or a delivery can have `limit`: remove it".into());
     }
     if limit.concurrency.is_none() && limit.rate.is_none() {
         return Err("`limit` is empty: give it `concurrency`, `rate` or both, or remove it".into());

@@ -29,7 +29,7 @@ pub struct SuspensionRequest {
     /// The name of the saga, without a version. Give this or `resource`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saga: Option<String>,
-    /// One step, reservation or delivery of the saga. If absent, all of them.
+    /// One step or delivery of the saga. If absent, all of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
     /// The name of the resource.

@@ -104,7 +104,7 @@ pub enum SagaCommand {
 pub struct SagaCalls {
     /// The saga's name.
     pub name: String,
-    /// Only this step, reservation or delivery.
+    /// Only this step or delivery.
     #[arg(long)]
     pub step: Option<String>,
     #[command(flatten)]

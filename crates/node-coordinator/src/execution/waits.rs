@@ -102,7 +102,8 @@ impl Execution {
         let branch = known.branches.get(usize::from(at))?;
         let verb = match known.kind(at) {
             Kind::Step if known.decision.is_some() => Verb::Undo,
-            Kind::Step | Kind::Deliver | Kind::Prepare => Verb::Do,
+            Kind::Step | Kind::Deliver => Verb::Do,
+            Kind::Prepare => return None,
         };
         let call = CallSubject {
             saga: known.saga(),

@@ -50,7 +50,7 @@ pub(crate) struct CallSubject<'a> {
 impl CallSubject<'_> {
     /// The saga's name, if this call is the action of one of its branches.
     fn saga_of_action(&self) -> Option<&str> {
-        let saga = self.saga.filter(|_| matches!(self.verb, Verb::Do | Verb::Try | Verb::Deliver));
+        let saga = self.saga.filter(|_| matches!(self.verb, Verb::Do | Verb::Deliver));
         saga?.split('@').next()
     }
 
@@ -59,12 +59,13 @@ impl CallSubject<'_> {
         Some(SagaStep { saga: self.saga_of_action()?.into(), step: self.step.into() })
     }
 
-    /// An undo waits only for its resource. A confirm, a cancel and the question about a caller's
-    /// commit never wait, because they release what others may be waiting for.
+    /// An undo waits only for its resource. The try of a reservation never waits, because the time
+    /// for the votes runs on. Nor do a confirm, a cancel and the question about a caller's commit,
+    /// which release what others may be waiting for.
     pub(crate) fn is_suspended_by(&self, suspension: &Suspension) -> bool {
         let Suspension { saga, step, resource, .. } = suspension;
         if resource.as_deref() == Some(self.resource) {
-            return matches!(self.verb, Verb::Do | Verb::Try | Verb::Deliver | Verb::Undo);
+            return matches!(self.verb, Verb::Do | Verb::Deliver | Verb::Undo);
         }
         saga.is_some()
             && saga.as_deref() == self.saga_of_action()

@@ -131,7 +131,7 @@ impl Definitions {
         let Some(step) = step.as_ref().filter(|step| !names.contains(&step.as_str())) else {
             return Ok(());
         };
-        let detail = format!("`step`: `{saga}` has no step, reservation or delivery {step:?}");
+        let detail = format!("`step`: `{saga}` has no step or delivery {step:?}");
         let problem = Problem::new(&codes::NO_SUCH_BRANCH, detail);
         Err(suggest(problem.cure("Use a name from `handfast saga show`."), step, &names))
     }

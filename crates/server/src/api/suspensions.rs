@@ -51,8 +51,8 @@ async fn list(
 /// Makes the calls of a saga, of one of its steps, or at a resource wait.
 ///
 /// Calls that are under way end as usual, and runs can still be started and cancelled. Waiting uses
-/// no attempts, but deadlines run on. Undos wait only for a suspended resource. Commits, rollbacks,
-/// confirms and cancels never wait. A repeated request only changes the reason.
+/// no attempts, but deadlines run on. Undos wait only for a suspended resource. Reservations,
+/// commits and rollbacks never wait. A repeated request only changes the reason.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/suspensions", operation_id = "suspend_calls", tag = "sagas",
     request_body = wire::SuspensionRequest,

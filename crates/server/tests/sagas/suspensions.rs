@@ -163,3 +163,18 @@ async fn a_mistyped_target_is_refused_with_its_cure() {
     let one_step = json!({ "saga": "booking", "step": "charge" });
     assert_eq!(world.post("/v1/suspensions:resume", one_step).await.code(), "wrong_state");
 }
+
+/// Its time for the votes would run out, and abort the run.
+#[tokio::test]
+async fn a_reservation_does_not_wait() {
+    let (world, _service) = shop(&[]).await;
+    let mut hold = json!({ "name": "hold", "version": 1, "branches": [{ "name": "room",
+        "resource": "hall", "try": "POST /try", "confirm": "POST /ok", "cancel": "POST /no" }] });
+    assert_eq!(apply(&world, &hold).await.status, 200);
+    suspend(&world, json!({ "saga": "hold" })).await;
+    suspend(&world, json!({ "resource": "hall" })).await;
+    start(&world, "hold", "run").await;
+    ends(&world, "run", "committed").await;
+    hold["branches"][0]["limit"] = json!({ "rate": "1/s" });
+    assert_eq!(apply(&world, &hold).await.code(), "bad_saga");
+}

@@ -10,9 +10,8 @@ import {
 } from "../../api";
 import { Card, type Column, count, StateBadge, Table } from "../../ui";
 
-/** Only steps, reservations and deliveries make calls that can wait. */
-export const hasAction = (branch: Branch): boolean =>
-  (branch.do ?? branch.try ?? branch.message) !== undefined;
+/** Only steps and deliveries make calls that can wait. */
+export const hasAction = (branch: Branch): boolean => (branch.do ?? branch.message) !== undefined;
 
 function limitLine({ defaults }: SagaDefinition, step: string): string {
   const { concurrency, rate } = defaults?.steps?.[step]?.limit ?? {};
@@ -50,7 +49,7 @@ interface Props {
   suspensions?: Suspension[];
 }
 
-/** A row for each step, reservation and delivery of this version. */
+/** A row for each step and delivery of this version. */
 export function StepCalls({ definition, latestVersion, suspensions }: Props) {
   const { name: saga, version } = definition;
   const canSuspend = useCanSuspend();
