@@ -42,7 +42,8 @@ pub struct Plan {
         alias = "terms_with_isolation",
         alias = "terms_with_choices",
         alias = "terms_with_joins",
-        alias = "terms_with_pauses"
+        alias = "terms_with_pauses",
+        alias = "terms_with_queue"
     )]
     pub terms: Terms,
     /// The plan of each branch.
@@ -58,11 +59,12 @@ pub struct Plan {
 /// from any storage: they would ignore the rules, and call what is to be skipped or to wait. The
 /// same holds for a serializable plan, which they would continue without its locks, and for
 /// lists, fallbacks and several signals. A joinable plan they would let anybody commit, and a
-/// run that is to pause they would abort.
+/// run that is to pause they would abort. A queued run they would begin without its locks.
 impl Serialize for Plan {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let mut plan = to.serialize_struct("Plan", 2 + usize::from(self.calls_after_sync))?;
         let terms = match self.terms.serializable {
+            _ if self.terms.queue.is_some() => "terms_with_queue",
             _ if !self.terms.pausing_steps.is_empty() => "terms_with_pauses",
             _ if self.terms.is_joinable() => "terms_with_joins",
             _ if self.has_choices() => "terms_with_choices",
@@ -140,6 +142,23 @@ pub struct Terms {
     /// Whether a subscription or a flow has begun the run.
     #[serde(default, skip_serializing_if = "is_false")]
     pub has_starter: bool,
+    /// Present if the run is recorded before it has its locks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue: Option<Box<QueueTerms>>,
+}
+
+/// What a queued run waits for, and its place among the others.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct QueueTerms {
+    /// Of the runs that need the same locks, the one with the lowest place begins first.
+    pub place: u64,
+    /// When it was started, in ms since 1970.
+    pub since_ms: u64,
+    /// The names of its locks, sorted.
+    pub locks: Vec<String>,
+    /// The time from its leaving the queue to its deadline, in ms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline_after_ms: Option<u64>,
 }
 
 /// The aborted run that an operator has restarted.

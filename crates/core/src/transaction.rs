@@ -197,6 +197,7 @@ impl Transition<'_> {
         match input {
             // Requests of callers and operators.
             Input::Begin(begin) => self.on_begin(begin),
+            Input::LeaveQueue { run, now_ms } => self.on_leave_queue(run, now_ms),
             Input::Leased(decision) => self.on_leased_decision(*decision),
             Input::Add { request, branch } => self.on_add_branch(request, branch, None),
             Input::AddWith { request, branch, rules } => {

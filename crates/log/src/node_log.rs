@@ -110,6 +110,12 @@ pub trait LogReader: Send + Sync {
         true
     }
 
+    /// Whether nodes that cannot read queued runs may use the storage now. It does no I/O.
+    #[doc(hidden)]
+    fn has_older_nodes(&self) -> bool {
+        false
+    }
+
     /// As [`LogReader::list`], but only transactions with all of these
     /// [words of labels](handfast_core::labels::word).
     ///

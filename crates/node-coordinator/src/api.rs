@@ -17,6 +17,7 @@ pub(super) mod joins;
 mod known;
 mod leases;
 mod lists;
+mod queues;
 pub(super) mod replies;
 mod reschedule;
 pub(super) mod scoped;

@@ -219,6 +219,7 @@ pub(crate) fn refuse(execution: &Execution, refused: Vec<Refused<Transaction>>) 
             | Input::LateResult { .. }
             | Input::Failed { .. }
             | Input::SaveFailures
+            | Input::LeaveQueue { .. }
             | Input::Seen { .. }
             | Input::Fired(_)
             | Input::Received { .. } => continue,

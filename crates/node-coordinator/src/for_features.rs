@@ -55,6 +55,12 @@ impl Coordinator {
     pub fn set_call_rules(&self, rules: crate::CallRules) {
         self.0.execution().set_call_rules(rules);
     }
+
+    /// How many sagas, steps and resources are suspended.
+    #[doc(hidden)]
+    pub fn suspension_count(&self) -> usize {
+        self.0.execution().suspension_count()
+    }
 }
 
 /// For the overview, and the counts of sagas.

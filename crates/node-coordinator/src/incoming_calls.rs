@@ -17,7 +17,10 @@ use super::{
         WaitForWorker,
     },
     execution::{BorrowSlots, PeerMessages, WakeLanes},
-    isolation::{AskLocks, CutStep, GiveWay, KeepLocks, PollLocks, ReportWaits},
+    isolation::{
+        AskLocks, CutStep, FindLockHolder, FirstInLine, GiveWay, KeepLocks, NextPlace, PollLocks,
+        ReportWaits,
+    },
     leases::{AskLease, CheckLeased, RecordLeased},
     recovery::{Differences, EndedBranches, Inquire, ListOpenRuns, ListResources, ServerChanged},
     transactions::Transactions,
@@ -34,6 +37,8 @@ impl Transactions {
             ReadSnapshot::NAME => serve(body, |it| self.unscoped().read_for_share(it)).await,
             BorrowSlots::NAME => serve(body, |it| parts.lend_slots(it)).await,
             AskLocks::NAME => serve(body, |it| isolation.grant_locks(it)).await,
+            NextPlace::NAME => serve(body, |it: NextPlace| ready(Ok(it.at(isolation)))).await,
+            FindLockHolder::NAME => serve(body, |it: FindLockHolder| it.at(isolation)).await,
             KeepLocks::NAME => serve(body, |it| isolation.keep_locks(it)).await,
             ReportWaits::NAME => serve(body, |it: ReportWaits| it.at(isolation)).await,
             CheckLeased::NAME => serve(body, |it| isolation.leases().check_here(it)).await,
@@ -58,6 +63,7 @@ impl Transactions {
         let recovery = parts.recovery();
         match name {
             CutStep::NAME => serve(body, |it| isolation.take_cut_step(it)).await,
+            FirstInLine::NAME => serve(body, |it: FirstInLine| it.at(isolation, members)).await,
             PollLocks::NAME => serve(body, |it| isolation.list_locks(it)).await,
             GiveWay::NAME => serve(body, |it: GiveWay| it.at(isolation)).await,
             RecordLeased::NAME => serve(body, |it| isolation.leases().record_here(it)).await,

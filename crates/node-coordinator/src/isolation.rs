@@ -5,13 +5,15 @@
 //! `admission` queues transactions that want the same rows or connections, and `deadlocks` and
 //! `sessions` break cycles of waits. `gates` and `cuts` give consistent snapshots, `serial` has the
 //! per-database locks of serializable transactions, and `locking` has the named locks that a
-//! request asks for. The parts `api` and `execution` call all of them through [`Isolation`].
+//! request asks for. `run_queues` has the recorded runs that wait for such locks. The parts `api`
+//! and `execution` call all of them through [`Isolation`].
 
 mod admission;
 mod cuts;
 mod deadlocks;
 pub(super) mod gates;
 pub(super) mod locking;
+mod run_queues;
 mod serial;
 mod sessions;
 
@@ -25,6 +27,7 @@ use self::{
     cuts::Cuts,
     deadlocks::Deadlocks,
     gates::{Gate, UnappliedCommits},
+    run_queues::RunQueues,
     serial::table::DatabaseLocks,
     sessions::SessionWatches,
 };
@@ -33,6 +36,7 @@ pub(crate) use self::{
     deadlocks::shares::{GiveWay, ReportWaits},
     gates::WriteWaitingForCut,
     locking::{LocksAtOwner, NamedLocks, RunningSteps},
+    run_queues::{FindLockHolder, FirstInLine, NextPlace},
     serial::{
         PrepareWait, SharedLock,
         table::across::{AskLocks, KeepLocks, PollLocks, keep_polling, use_owners_table},
@@ -65,6 +69,8 @@ pub(crate) struct Isolation {
     serial: DatabaseLocks,
     /// The locks that requests ask for by name.
     locks: NamedLocks,
+    /// The runs that wait for those.
+    run_queues: RunQueues,
     steps: Arc<RunningSteps>,
 }
 
@@ -90,6 +96,7 @@ impl Isolation {
             cuts: Cuts::new(other_nodes.cloned()),
             serial: DatabaseLocks::new(),
             locks,
+            run_queues: RunQueues::default(),
             steps,
         }
     }
@@ -105,6 +112,7 @@ impl Isolation {
         runs.iter().for_each(|(_, gid)| self.leave_gates(gid));
         self.serial.dropped(blocks);
         self.locks.dropped(blocks);
+        self.run_queues.dropped(blocks);
         self.blocks_leave_cuts();
     }
 

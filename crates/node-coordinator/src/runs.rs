@@ -93,7 +93,7 @@ pub(crate) struct LoadedTransactionLog {
     pub(crate) recovered: Recovered<Transaction>,
     pub(crate) loaded_gids: Vec<Arc<str>>,
     /// The open transactions that sleep, and have no timers yet.
-    pub(crate) sleeping_gids: Vec<Arc<str>>,
+    pub(crate) sleeping_gids: sleep::SleepingGids,
     /// Empty unless there is a backlog, whose order the loaded machines cannot restore.
     pub(crate) ordered_deliveries: Vec<OrderedDelivery>,
 }
@@ -120,7 +120,7 @@ impl Runs {
         let backlog =
             Backlog::take_from(&mut open.first, &mut *log, &table, &loss, telemetry.troubles())?;
         let loaded_gids = open.take_first();
-        open.later.extend(backlog.gids.into_iter().rev());
+        open.later.gids.extend(backlog.gids.into_iter().rev());
         let mut recovered = Recovered::<Transaction>::open_only(
             log,
             &loaded_gids,
@@ -170,6 +170,11 @@ impl Runs {
     /// Whether the store can keep labels, failures and restarts. Older nodes cannot read these.
     pub(crate) fn is_migrated(&self) -> bool {
         self.reader.is_migrated()
+    }
+
+    /// Whether nodes that cannot read queued runs belong to the cluster.
+    pub(crate) fn has_older_nodes(&self) -> bool {
+        self.reader.has_older_nodes()
     }
 
     /// Lets the failing runs of these blocks record the failures that only memory has.

@@ -45,7 +45,7 @@ pub(crate) use self::{
     counts::CountRuns,
     messages::Caused,
     pending_starts::CountStarts,
-    start::{Origin, RunSaga, StartRun},
+    start::{RunSaga, StartOrigin, StartRun},
 };
 pub use self::{
     released::{StoredSaga, StoredSaga as Kept},

@@ -45,6 +45,8 @@ pub(crate) struct Server {
     /// When a harmless warning of the server was last logged.
     pub warned_at: Mutex<Option<Instant>>,
     is_migrated: AtomicBool,
+    /// As of this node's last announcement.
+    has_older_nodes: AtomicBool,
     clock: Clock,
     /// The schema's name, quoted.
     schema: String,
@@ -108,6 +110,7 @@ impl Database {
             primary: Mutex::default(),
             warned_at: Mutex::default(),
             is_migrated: AtomicBool::new(false),
+            has_older_nodes: AtomicBool::new(false),
             clock: Clock::default(),
             schema: schema::quoted(&settings.schema),
             runtime: Some(runtime),
@@ -123,6 +126,14 @@ impl Database {
     /// See [`LogReader::is_migrated`](handfast_log::LogReader::is_migrated).
     pub(crate) fn is_migrated(&self) -> bool {
         self.server.is_migrated.load(Relaxed)
+    }
+
+    pub(crate) fn has_older_nodes(&self) -> bool {
+        self.server.has_older_nodes.load(Relaxed)
+    }
+
+    pub(crate) fn set_older_nodes(&self, are_there: bool) {
+        self.server.has_older_nodes.store(are_there, Relaxed);
     }
 
     pub(crate) fn set_migrated(&self) {

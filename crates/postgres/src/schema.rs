@@ -19,8 +19,9 @@ pub(crate) const SPREAD: u32 = 2;
 /// The format of a store that a node or an administrator makes.
 pub(crate) const FORMAT_OF_NEW: u32 = 1;
 
-/// What a node announces as its newest format. 3 stands for a migrated store of format 1 or 2.
-pub(crate) const ANNOUNCED_FORMAT: i32 = 3;
+/// What a node announces as its newest format. 3 stands for a migrated store of format 1 or 2, and
+/// 4 for one with queued runs.
+pub(crate) const ANNOUNCED_FORMAT: i32 = 4;
 
 const LABELS: &str = include_str!("schema/labels.sql");
 const REMOVALS: &str = include_str!("schema/removals.sql");

@@ -9,6 +9,7 @@ pub mod nodes;
 mod orphans;
 mod owner;
 pub mod pair;
+mod queues;
 mod round_trips;
 mod settings;
 mod spread;

@@ -6,7 +6,11 @@ use rusqlite::Connection;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::{requests::World, service::Service, services::ends};
+use crate::{
+    requests::World,
+    service::Service,
+    services::{ends, shows},
+};
 
 /// A data directory from parts of `tests/data`, each with its place.
 fn data_directory(parts: &[(&str, &str)]) -> TempDir {
@@ -200,6 +204,17 @@ async fn a_data_directory_of_format_13_opens() {
     let page = world.get("/v1/transactions?label=customer%3DAnn%20Lee").await.body;
     let gids = page["transactions"].as_array().unwrap().iter().map(|line| &line["gid"]);
     assert_eq!(gids.collect::<Vec<_>>(), ["order:try2", "order"]);
+}
+
+/// The sample has no log of locks, so the lock of the queued run `a` is free.
+#[tokio::test]
+async fn a_data_directory_of_format_14_opens() {
+    let world = World::over(data_directory(&[("format-14", "data")]), &[("cluster", "fixture")]);
+    for gid in ["b", "a"] {
+        let run = shows(&world, gid, |run| run["waiting"][0]["signal"] == "payment").await;
+        let lines = run["timeline"].as_array().unwrap().iter().map(|line| &line["what"]);
+        assert_eq!(Vec::from_iter(lines.take(3)), ["begun", "queued", "left the queue"]);
+    }
 }
 
 /// The step `seat` has a limit, and `charge` is suspended.

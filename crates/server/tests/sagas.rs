@@ -3,6 +3,7 @@
 pub mod limits;
 mod marks;
 mod outages;
+pub mod queues;
 mod restarts;
 mod runs;
 mod starts;

@@ -44,6 +44,9 @@ pub struct ListedTransaction {
     /// Whether an operator has restarted this aborted run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restarted: bool,
+    /// Present while the run waits for its turn to begin. Its state is then `running`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queued: Option<crate::QueuedRun>,
 }
 
 impl ListedTransaction {
@@ -61,6 +64,7 @@ impl ListedTransaction {
             labels: BTreeMap::new(),
             steps: Vec::new(),
             restarted: false,
+            queued: None,
         }
     }
 }
@@ -103,7 +107,8 @@ pub struct TransactionList {
 #[non_exhaustive]
 pub struct TransactionFilter {
     /// The name of a state, or `open` (not finished), `in-doubt` (decided or being decided, but not
-    /// finished), `stuck`, or `retrying` (a call has failed three times or more, and is repeated).
+    /// finished), `queued`, `stuck`, or `retrying` (a call has failed three times or more, and is
+    /// repeated).
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
     /// Only transactions with a branch at this resource. With state `stuck`, only those that are
@@ -120,7 +125,8 @@ pub struct TransactionFilter {
     /// `resource`, at that resource. Ids and numbers in it are ignored, except for an HTTP status.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// If true, only transactions that wait for a signal, a time or a reply; if false, only others.
+    /// If true, only transactions that are queued, or wait for a signal, a time or a reply; if
+    /// false, only others.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub waiting: Option<bool>,
     /// The maximum number of transactions on a page, 1 to 500; default 50.

@@ -95,6 +95,9 @@ pub struct TransactionView {
     /// `GET` returns it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarted_as: Option<String>,
+    /// Present while the run waits for its turn to begin. Its state is then `running`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queued: Option<crate::QueuedRun>,
 }
 
 impl TransactionView {
@@ -126,6 +129,7 @@ impl TransactionView {
             step_failures: Vec::new(),
             restart_of: None,
             restarted_as: None,
+            queued: None,
         }
     }
 }

@@ -1849,12 +1849,16 @@ export type ListFilter = {
   since_ms?: number;
   /**
    * The name of a state, or `open` (not finished), `in-doubt` (decided or being decided, but not
-   * finished), `stuck`, or `retrying` (a call has failed three times or more, and is repeated).
+   * finished), `queued`, `stuck`, or `retrying` (a call has failed three times or more, and is
+   * repeated).
    */
   state?: string;
   /** Only transactions that last changed before this time, in milliseconds since 1970. */
   until_ms?: number;
-  /** If true, only transactions that wait for a signal, a time or a reply; if false, only others. */
+  /**
+   * If true, only transactions that are queued, or wait for a signal, a time or a reply; if
+   * false, only others.
+   */
   waiting?: boolean;
 };
 
@@ -2189,6 +2193,11 @@ export type Overview = {
 
 /** The state of a node at a glance, with its workers. */
 export type OverviewWithWorkers = (Overview) & ({
+  /**
+   * The sagas with queued runs, the longest queue first. At most 100, and only for a token
+   * without a scope.
+   */
+  queues?: Array<SagaQueue>;
   /** The suspended sagas, steps and resources, the oldest first. They do not change the verdict. */
   suspensions?: Array<Suspension>;
   /**
@@ -2319,6 +2328,24 @@ export type QueryCheck = {
   after?: number;
   /** Finds the events that one of these finds. */
   query: Array<EventQuery>;
+};
+
+/** Why a run has not begun. It has called nothing, holds no lock, and its deadline does not run. */
+export type QueuedRun = {
+  /**
+   * Who holds one of these locks now: the gid of a transaction, or the owner of a lease. Absent
+   * in lists, and if the caller may not see it.
+   */
+  behind?: string;
+  /** The locks for which it waits. */
+  locks: Array<string>;
+  /**
+   * Whether the run may have begun in a lost part of the log, as after a restore. It then waits
+   * for `:retry` or `:abort`. Absent in lists.
+   */
+  on_hold?: boolean;
+  /** When it was started, in milliseconds since 1970. */
+  since_ms: number;
 };
 
 /** Any JSON, which is kept as it was written. */
@@ -2893,6 +2920,18 @@ export type SagaLine = {
   name: string;
   /** The versions, ascending. The last one runs, unless a run names another. */
   versions: Array<number>;
+};
+
+/** The queued runs of one saga, in all its versions. */
+export type SagaQueue = {
+  /** How many runs are queued. */
+  count: number;
+  /** Since when that run waits, and for what. */
+  oldest: QueuedRun;
+  /** The gid of the run that has waited longest. */
+  oldest_gid: string;
+  /** The name of the saga. */
+  saga: string;
 };
 
 /** Where the runs of a saga are now, and how the last ones were decided. */
@@ -3482,7 +3521,7 @@ export type SuspensionRequest = {
   resource?: string;
   /** The name of the saga, without a version. Give this or `resource`. */
   saga?: string;
-  /** One step, reservation or delivery of the saga. If absent, all of them. */
+  /** One step or delivery of the saga. If absent, all of them. */
   step?: string;
 };
 
@@ -3643,6 +3682,8 @@ export type Transaction = {
   outcome: Outcome;
   /** Whether its point of no return may have been done, so that nothing aborts it. */
   past_no_return?: boolean;
+  /** Present while the run waits for its turn to begin. Its state is then `running`. */
+  queued?: QueuedRun;
   /** Why the transaction was aborted. */
   reason?: AbortReason;
   /** The gid of the aborted run that was restarted as this one. Only a `GET` returns it. */
@@ -3698,6 +3739,8 @@ export type TransactionLine = {
   gid: string;
   /** The labels, by their names. */
   labels?: Record<string, string>;
+  /** Present while the run waits for its turn to begin. Its state is then `running`. */
+  queued?: QueuedRun;
   /** The resources of its branches. */
   resources: Array<string>;
   /** Whether an operator has restarted this aborted run. */

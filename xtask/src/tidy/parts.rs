@@ -26,8 +26,9 @@ const ROLE_TESTS: [&str; 3] = ["ClusterRole::", ".members()", ".spread.share()"]
 
 /// The files that may do that. Others let `Role` route for them, or get their implementation from
 /// `lifecycle/roles.rs`.
-const KNOW_THE_ROLE: [&str; 13] = [
+const KNOW_THE_ROLE: [&str; 14] = [
     "node-coordinator/src/api/workers.rs",
+    "node-coordinator/src/isolation/run_queues/across.rs",
     "node-coordinator/src/lifecycle/roles.rs",
     "node-coordinator/src/recovery/ended.rs",
     "node-coordinator/src/recovery/inquiries.rs",

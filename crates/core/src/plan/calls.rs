@@ -25,6 +25,10 @@ pub struct Calls {
     /// their decisions.
     #[serde(default)]
     pub order_key: Option<String>,
+    /// Whether the delivery loses its order key when it becomes stuck, so that it holds up no
+    /// others.
+    #[serde(default)]
+    pub leaves_order_if_stuck: bool,
     /// For a step whose service works in the background.
     #[serde(default)]
     pub poll: Option<Box<Poll>>,
@@ -51,6 +55,8 @@ impl Serialize for Calls {
             absent_is_undone: bool,
             #[serde(skip_serializing_if = "Option::is_none")]
             order_key: Option<&'a str>,
+            #[serde(skip_serializing_if = "is_false")]
+            leaves_order_if_stuck: bool,
             #[serde(skip_serializing_if = "Option::is_none")]
             poll: Option<&'a Poll>,
             #[serde(skip_serializing_if = "is_false")]
@@ -64,6 +70,7 @@ impl Serialize for Calls {
             undo: self.undo.as_ref(),
             absent_is_undone: self.absent_is_undone,
             order_key: self.order_key.as_deref(),
+            leaves_order_if_stuck: self.leaves_order_if_stuck,
             poll: self.poll.as_deref(),
             continues_without_output: self.continues_without_output,
         };

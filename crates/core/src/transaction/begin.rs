@@ -12,11 +12,12 @@
 //!
 //! [`open`] adds branches to a run that has begun, [`sessions`] and [`joins`] have the rules for
 //! branches of applications and of other services, and [`leased`] handles runs of which the node
-//! hears only at their end.
+//! hears only at their end. [`queued`] runs are recorded before they have their locks.
 
 pub(super) mod joins;
 pub(super) mod leased;
 pub(super) mod open;
+mod queued;
 pub(super) mod sessions;
 
 use crate::{
@@ -82,9 +83,13 @@ impl Transition<'_> {
     pub(crate) fn start_plan(&mut self, voting: Voting, request: RequestId, ack: AckWhen) {
         let case = voting.case(&[]);
         let begun = Record::Begun { case, protocol: None, plan: voting.plan.clone() };
-        self.live.waiters.push((request, ack));
         self.live.voting = Some(voting);
         self.force_then(begun, |transition| {
+            if transition.is_queued() {
+                transition.out.force(Record::Queued);
+                return transition.answer(request, Answer::Waiting);
+            }
+            transition.live.waiters.push((request, ack));
             transition.arm_deadline();
             transition.advance();
         });

@@ -39,6 +39,7 @@ impl Transition<'_> {
                 };
                 (*finished || is_early).then_some(Answer::Committed)
             }
+            Some(known) if known.is_queued() => Some(Answer::Waiting),
             Some(Known { decision: None, .. }) | None => None,
         };
         let is_stuck = || self.known.is_some_and(Known::has_stuck_branch);

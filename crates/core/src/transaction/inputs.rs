@@ -29,7 +29,7 @@ pub type Index = u8;
 /// | sending the decision | `Acked`; for a service also `Accepted` or `Queued` |
 /// | `CallItem`, `Check` or `Ask` | `ItemAnswered`, `Checked` or `AskedBack` |
 /// | a participant or a peer, unasked | `Inquired`, `Received`, `LateResult` |
-/// | the driver itself | `Fired`, `Seen`, `SaveFailures` |
+/// | the driver itself | `Fired`, `Seen`, `SaveFailures`, `LeaveQueue` |
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(clippy::large_enum_variant, reason = "a boxed `Begin` costs every run an allocation")]
 pub enum Input {
@@ -217,6 +217,13 @@ pub enum Input {
     },
     /// The live state is about to be dropped, so its failures are to be recorded.
     SaveFailures,
+    /// The driver has taken the locks of a queued run.
+    LeaveQueue {
+        /// The id of the run.
+        run: RunId,
+        /// The time now, in ms since 1970.
+        now_ms: u64,
+    },
 }
 
 /// A transaction to run.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | none | nothing; the search for [orphans](crate::orphans) rolls the branches back |
 //! | `Begun` with a plan, `Done` | it continues, or aborts if a branch may have prepared |
+//! | `Queued` | it waits on, and has called nothing |
 //! | `Begun` for Paxos commit | the node leads a new ballot |
 //! | `PreCommitted` | the node asks the members for their outcome |
 //! | `Delegated`, `Decided` | the commit or the decision is sent again |
@@ -44,6 +45,10 @@ impl Transition<'_> {
             return self.arm_wait_timers(known);
         }
         let voting = Voting::from_records(known, plan);
+        if known.is_queued() {
+            self.live.voting = Some(voting);
+            return;
+        }
         let mut may_have_prepared = false;
         for (branch, planned) in (0..).zip(&plan.branches) {
             let is_unreached =

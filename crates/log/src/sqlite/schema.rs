@@ -98,6 +98,9 @@ pub const MIGRATIONS: &[&str] = &[
         PRIMARY KEY (word, position)
     ) WITHOUT ROWID;
 ",
+    "
+    -- A run may be queued.
+",
 ];
 
 /// Migrates the database at `file` through `migrations`, all of them or none; returns whether it

@@ -35,6 +35,9 @@ use crate::{
 /// requests in a long queue, and then finds nothing.
 const LOOKS_MAX: usize = 64;
 
+pub(super) const WAITING_MAX_REACHED: &str =
+    "the number of waiting transactions has reached `waiting_max`";
+
 /// A request that was sent to its machine.
 struct SentRequest<'a> {
     waiting: Waiting<ResponseDetail, CallerResult>,
@@ -298,10 +301,7 @@ impl Api {
         if !may_wait || self.runs.table().has_room_to_wait() {
             return Ok(());
         }
-        Err(Problem::new(
-            &codes::BUSY,
-            "the number of waiting transactions has reached `waiting_max`",
-        ))
+        Err(Problem::new(&codes::BUSY, WAITING_MAX_REACHED))
     }
 }
 
@@ -315,7 +315,7 @@ fn answer_view(
     let mut answered = view::answered(gid, answer, ack)?;
     let Some(view) = known.map(|known| known.view) else { return Ok(answered) };
     // The answer alone would not say what the transaction waits for.
-    if !view.waiting.is_empty() && view.reason.is_none() {
+    if (!view.waiting.is_empty() || view.queued.is_some()) && view.reason.is_none() {
         return Ok(view);
     }
     let has_sessions = view.branches.iter().any(|branch| branch.session);

@@ -72,6 +72,10 @@ impl ScopedApi<'_> {
         if let Some(known) = saved.known.filter(is_in_scope) {
             details::add_details(view, &known, &live);
             view.step_failures.hide(self.scope);
+            if let Some(queued) = &mut view.queued {
+                self.api.isolation.add_lock_holder(queued).await;
+                queued.behind.take_if(|holder| !self.scope.shows_gid(holder));
+            }
         }
         Ok(())
     }

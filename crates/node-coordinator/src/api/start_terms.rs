@@ -18,7 +18,9 @@ use crate::{
     execution::start_checks::StartingTransaction,
     model::{
         Begin, Present, is_wanted, other_values,
-        start_deliveries::{StartTerms, has_starts, saga_of, start_of, written_version},
+        start_deliveries::{
+            StartTerms, has_starts, keep_order_under, saga_of, start_of, written_version,
+        },
     },
 };
 
@@ -125,7 +127,10 @@ impl ScopedApi<'_> {
             // The check has put the started run's gid into the log context, so restore the
             // parent's.
             note_gid(parent.gid);
-            checked?;
+            let locks = checked?;
+            if self.api.isolation.may_queue_runs() {
+                keep_order_under(&locks, &mut branch.planned.work, rules);
+            }
         }
         Ok(())
     }

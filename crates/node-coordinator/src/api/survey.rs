@@ -35,6 +35,7 @@ pub(crate) enum Survey {
     Troubled { filter: wire::ListFilter, scope: Scope },
     Latest { gids: Vec<String> },
     Census {},
+    SagaQueues {},
     TroublesWithin { scope: Scope, gids: Vec<String> },
     OpenGid { run: RunId },
     SkipTo { now_ms: u64 },
@@ -60,6 +61,7 @@ impl Survey {
             }
             Self::Troubled { filter, scope } => found!(here.troubled(filter.into(), scope).await?),
             Self::Latest { gids } => found!(here.latest(gids).await?),
+            Self::SagaQueues {} => found!(here.isolation.saga_queues()),
             Self::Census {} => found!(here.census().await?),
             Self::TroublesWithin { scope, gids } => {
                 found!(here.troubles_within(scope, gids).await?)

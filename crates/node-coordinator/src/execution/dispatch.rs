@@ -15,7 +15,7 @@ use std::{
 use handfast_core::{
     id::{RequestId, RunId},
     plan::{CallContext, Verb},
-    transaction::{Answer, Decision, Effect, Index, Input, Item, Known, Transaction},
+    transaction::{Answer, Decision, Effect, Index, Input, Item, Known, Timer, Transaction},
     vote::{Ack, Proof},
 };
 use handfast_log::Position;
@@ -127,7 +127,14 @@ impl Turn<'_> {
     fn dispatch(&mut self, gid: Arc<str>, effect: Effect) {
         match effect {
             Effect::Reply { request, answer } => self.reply(gid, request, answer),
-            Effect::Arm { timer, after_ms } => self.arm_after(gid, timer, after_ms),
+            Effect::Arm { timer, after_ms } => {
+                if let Timer::Retry(_, branch) = timer
+                    && self.known(&gid).is_some_and(|known| known.has_left_order(branch))
+                {
+                    self.settle_queues(&gid);
+                }
+                self.arm_after(gid, timer, after_ms);
+            }
             Effect::ArmAt { timer, at_ms } => self.arm_at(gid, timer, at_ms),
             Effect::Again { run, next } => {
                 let machine = self.partition.machine(&gid);
@@ -469,8 +476,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Runs after an operator command on this transaction: a delivery that the operator has
-    /// resolved must not block the deliveries behind it.
+    /// A delivery that an operator has resolved, or that has given up its place, must not block the
+    /// deliveries behind it.
     fn settle_queues(&self, gid: &Arc<str>) {
         let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
         for resource in self.execution.resources.values() {

@@ -3,7 +3,7 @@
 //! transaction, would otherwise be stuck when nothing can be undone. The check runs when the
 //! request arrives, and again when an output that a start uses becomes known.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use handfast_core::{
     plan::{Planned, Terms},
@@ -31,13 +31,15 @@ pub(crate) struct StartingTransaction<'a> {
 }
 
 impl Execution {
-    /// Checks the runs of a start that has its terms, and all outputs that it uses.
+    /// Checks the runs of a start that has its terms, and all outputs that it uses. Returns the
+    /// locks that they need.
     pub(crate) async fn check_start(
         self: &Arc<Self>,
         parent: &StartingTransaction<'_>,
         planned: &Planned,
         rules: Option<&Rules>,
-    ) -> Result<(), Problem> {
+    ) -> Result<BTreeSet<Arc<str>>, Problem> {
+        let mut locks = BTreeSet::new();
         let starter = self.resources.starts_at(SAGAS)?.starter()?;
         let calls = filled_starts(planned, rules, (&parent.terms.input, &parent.outputs));
         for call in calls.map_err(|why| Problem::new(&codes::BAD_CALL, why))? {
@@ -45,8 +47,9 @@ impl Execution {
             if !run.locks.names.is_empty() && !parent.terms.releases_locks_early {
                 self.refuse_shared_lock(parent, &run.locks.names).await?;
             }
+            locks.extend(run.locks.names);
         }
-        Ok(())
+        Ok(locks)
     }
 
     async fn refuse_shared_lock(

@@ -42,6 +42,10 @@ pub(crate) struct Throttles {
 }
 
 impl Execution {
+    pub(crate) fn suspension_count(&self) -> usize {
+        self.throttles.rules.borrow().suspensions.len()
+    }
+
     /// Replaces the rules. A step that keeps a limit keeps its count of running calls.
     pub(crate) fn set_call_rules(&self, rules: CallRules) {
         let throttles = &self.throttles;

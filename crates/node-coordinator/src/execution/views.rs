@@ -30,6 +30,7 @@ impl Execution {
         if saved.known.as_ref().is_some_and(|known| self.runs.loss().holds(gid, known.run)) {
             // The lost part of the log may hold a later decision.
             view.outcome = wire::Outcome::Unknown;
+            view.queued.iter_mut().for_each(|queued| queued.on_hold = true);
         }
         view.locks = self.isolation.named_locks().held_by(gid);
         self.add_waits(&mut view, saved, live);

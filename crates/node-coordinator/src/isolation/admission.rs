@@ -173,7 +173,8 @@ impl Isolation {
         if begin.only_calls() {
             return Ok(None);
         }
-        let enters_later = begin.is_open() || self.needs_locks(begin);
+        let is_queued = begin.terms.as_ref().is_some_and(|terms| terms.queue.is_some());
+        let enters_later = begin.is_open() || is_queued || self.needs_locks(begin);
         if !enters_later && !calls_first(begin) {
             return Ok(Some(self.needs(begin)?).filter(|needs| !needs.is_empty()));
         }

@@ -42,7 +42,7 @@ use self::{
 };
 use super::Isolation;
 use crate::{
-    model::{Begin, Rejected},
+    model::{Begin, Rejected, WantedLocks},
     role::Role,
     runs::Runs,
 };
@@ -86,7 +86,20 @@ impl Isolation {
         if wanted.names.is_empty() || self.runs.is_repeated(begin).await? {
             return Ok(None);
         }
-        let taken = match &self.locks {
+        let taken = self.take_wanted(gid, wanted).await;
+        // The same request may have come twice. Then the first one has, or had, the locks.
+        if self.runs.is_repeated(begin).await? {
+            return Ok(None);
+        }
+        self.role.unless_handing_over(taken.map(Some))
+    }
+
+    pub(super) async fn take_wanted(
+        &self,
+        gid: &str,
+        wanted: &WantedLocks,
+    ) -> Result<TakenLocks, Rejected> {
+        match &self.locks {
             NamedLocks::Here(locks) => {
                 let asker = LockRequester { epoch: self.runs.table().epoch, number: 0 };
                 let taken = locks.take(gid, asker, &wanted.names, wanted.wait).await;
@@ -96,12 +109,7 @@ impl Isolation {
             NamedLocks::AtOwner(locks) => {
                 Box::pin(locks.take(gid, wanted)).await.map(TakenLocks::AtOwner)
             }
-        };
-        // The same request may have come twice. Then the first one has, or had, the locks.
-        if self.runs.is_repeated(begin).await? {
-            return Ok(None);
         }
-        self.role.unless_handing_over(taken.map(Some))
     }
 
     /// Releases the locks of open runs when they no longer need them.
@@ -132,7 +140,12 @@ impl Isolation {
             Err(error) => return report_kept(gid, &error),
         };
         let is_open = live.voting.is_some() || Transaction::is_open(&saved);
-        let are_needed = is_open && !saved.known.as_ref().is_some_and(goes_on_without_locks);
+        let does_without = |known| {
+            goes_on_without_locks(known)
+                && !may_have_begun(&self.runs, gid, known)
+                && !self.has_locks_from_lost_time(gid, known)
+        };
+        let are_needed = is_open && !saved.known.as_ref().is_some_and(does_without);
         let keeps = |known: Known| self.keeps_locks(gid, &known, self.origin(gid, &known));
         if are_needed || saved.known.is_some_and(keeps) {
             return;
@@ -218,6 +231,14 @@ impl Isolation {
 }
 
 impl NamedLocks {
+    /// The other nodes, if the locks are at one of them.
+    pub(super) fn members(&self) -> Option<&Members> {
+        match self {
+            Self::Here(_) => None,
+            Self::AtOwner(locks) => Some(&locks.members),
+        }
+    }
+
     /// The names of the locks that a transaction holds.
     pub(crate) fn held_by(&self, gid: &str) -> Vec<String> {
         match self {
@@ -327,6 +348,11 @@ impl LocksAtOwner {
 
 fn goes_on_without_locks(known: &Known) -> bool {
     !known.finished && !known.needs_locks()
+}
+
+/// Whether a queued run may have begun in a lost part of the log. It keeps any locks that it has.
+fn may_have_begun(runs: &Runs, gid: &str, known: &Known) -> bool {
+    known.is_queued() && runs.loss().holds(gid, known.run)
 }
 
 fn has_ended(view: &wire::TransactionView) -> bool {

@@ -237,7 +237,7 @@ impl Lifecycle {
         for (gid, ..) in partition.machines() {
             self.isolation.database_locks().restore(partition, gid, None);
         }
-        roles::release_ended(self, partition, loaded_gids.iter().chain(&sleeping_gids));
+        roles::release_ended(self, partition, loaded_gids.iter().chain(&sleeping_gids.gids));
         partition.allow_deferred_requests();
         if !self.role.ownership().has_epochs() {
             partition.take_early(needs_no_sync);
@@ -245,6 +245,7 @@ impl Lifecycle {
         roles::connect(self, partition);
         gates::watch(&self.isolation, partition);
         self.isolation.watch_locks(partition);
+        self.isolation.watch_queued_runs(partition);
         execution::backlog::watch(&self.execution, partition);
         let execution = Arc::clone(&self.execution);
         let runs = Arc::clone(&self.runs);

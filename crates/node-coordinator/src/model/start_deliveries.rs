@@ -6,7 +6,10 @@
 //! The terms are a header of the planned call, so the log needs no field for them. A request can
 //! give a start no header of its own choice, and no view shows its headers.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use handfast_core::{
     plan::{Call, Planned},
@@ -24,6 +27,7 @@ use handfast_saga::{REASON, START};
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
+use sha2::{Digest as _, Sha256};
 
 use super::{
     checks::hex,
@@ -35,6 +39,8 @@ use super::{
 
 /// The header with the [`StartTerms`]. They are JSON in hexadecimal, which is never a template.
 const TERMS: &str = "start-terms";
+/// The beginning of the order key that a start gets from the locks of its run.
+const LOCKS_KEY: &str = "@locks:";
 /// The header with the prefix of the route whose responses the caller's SDK marks.
 pub(super) const MARKED_ROUTE: &str = "start-route";
 
@@ -166,6 +172,18 @@ pub(crate) fn written_version(start: &Call) -> Option<u32> {
     StartBody::of(start).ok()?.version
 }
 
+/// Gives a start whose run needs locks an order key, so that such runs are queued in the order of
+/// the decisions that start them. A start for each item, or after an abort, cannot have one.
+pub(crate) fn keep_order_under(locks: &BTreeSet<Arc<str>>, work: &mut Work, rules: Option<&Rules>) {
+    let may_have_key = rules.is_none_or(|rules| rules.for_each.is_none() && !rules.on_abort);
+    let Work::Calls(calls) = work else { return };
+    if may_have_key && !locks.is_empty() && calls.order_key.is_none() {
+        let names = serde_json::to_vec(locks).expect("a list of texts");
+        calls.order_key = Some(format!("{LOCKS_KEY}{}", hex(&Sha256::digest(names)[..12])));
+        calls.leaves_order_if_stuck = true;
+    }
+}
+
 /// Gives a start the terms of an earlier one, if both name the same saga and version.
 pub(crate) fn keep_terms(work: &mut Work, earlier: &Work) {
     if let Some((new, old)) = start_of(work).zip(start_of(earlier))
@@ -174,6 +192,13 @@ pub(crate) fn keep_terms(work: &mut Work, earlier: &Work) {
         && let Some(terms) = StartTerms::of(old)
     {
         terms.write_to(work);
+        if let (Work::Calls(new), Work::Calls(old)) = (work, earlier)
+            && new.order_key.is_none()
+            && old.leaves_order_if_stuck
+        {
+            new.order_key.clone_from(&old.order_key);
+            new.leaves_order_if_stuck = true;
+        }
     }
 }
 

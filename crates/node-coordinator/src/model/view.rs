@@ -221,6 +221,7 @@ pub(crate) fn transaction(
                 .map(|at| branch::known(known, live, at, id(known.run, usize::from(at))))
                 .collect();
             view.stuck = is_stuck(known, &view.branches);
+            view.queued = rules::queued_run(known);
             if known.has_rules() {
                 view.waiting = rules::waiting(known);
                 view.past_no_return = known.is_past_no_return();
@@ -289,7 +290,7 @@ pub(crate) fn state(name: &str) -> wire::State {
         "committed" => wire::State::Committed,
         "aborted" => wire::State::Aborted,
         "mixed" => wire::State::Mixed,
-        "running" => wire::State::Running,
+        "running" | "queued" => wire::State::Running,
         _ => wire::State::Preparing,
     }
 }

@@ -345,7 +345,7 @@ fn read_page(
     let is_last = page.lines.last().is_some_and(|line| line.changed_at_ms < query.since_ms);
     let lines = page.lines.into_iter().filter(|line| line.changed_at_ms >= query.since_ms);
     // No branch has ended before the decision, and a million runs may wait for theirs.
-    let lines = lines.filter(|line| line.state != "running-waiting");
+    let lines = lines.filter(|line| !["running-waiting", Known::QUEUED].contains(&&*line.state));
     let line = |line: handfast_log::Line| {
         // A damaged transaction is left out; the others are compared all the same.
         let read = || replay(&reader.stream(&line.name).ok()?);

@@ -67,8 +67,16 @@ impl From<Line> for OpenStream {
 pub(crate) struct UnfinishedTransactions {
     /// The transactions to load now.
     pub(super) first: Vec<OpenStream>,
-    /// The gids of the sleeping transactions, the latest to wake first.
-    pub(crate) later: Vec<Arc<str>>,
+    pub(crate) later: SleepingGids,
+}
+
+/// The sleeping transactions that are still to be loaded.
+pub(crate) struct SleepingGids {
+    /// The latest to wake first. Queued runs wake soonest, because none may begin before all are
+    /// known.
+    pub(crate) gids: Vec<Arc<str>>,
+    /// How many of `gids` wake after all queued runs; `None` if there are no queued runs.
+    after_queued: Option<usize>,
 }
 
 impl UnfinishedTransactions {
@@ -81,21 +89,29 @@ impl UnfinishedTransactions {
         table.loading.fetch_add(1, Ordering::AcqRel);
         let mut first = Vec::new();
         let mut asleep = Vec::new();
-        visit_open(&mut |line| match (marked_run(&line.label), asleep_until(&line)) {
-            (Some(run), Some(until_ms)) if !loss.holds(&line.name, run) => {
-                asleep.push((until_ms, run, Arc::<str>::from(line.name)));
+        let mut has_queued = false;
+        visit_open(&mut |line| {
+            has_queued |= line.state == Known::QUEUED;
+            match (marked_run(&line.label), asleep_until(&line)) {
+                (Some(run), Some(until_ms)) if !loss.holds(&line.name, run) => {
+                    asleep.push((until_ms, run, Arc::<str>::from(line.name)));
+                }
+                _ => first.push(OpenStream::from(line)),
             }
-            _ => first.push(OpenStream::from(line)),
         })?;
+        table.loading_queued.fetch_add(has_queued.into(), Ordering::AcqRel);
         first.sort_unstable_by_key(|stream| stream.last_position);
         asleep.sort_unstable_by_key(|(until_ms, run, _)| std::cmp::Reverse((*until_ms, *run)));
         table.insert_asleep(asleep.iter().map(|(_, run, gid)| (*run, Arc::clone(gid), None)));
-        Ok(Self { first, later: asleep.iter().map(|(.., gid)| Arc::clone(gid)).collect() })
+        let gids = asleep.iter().map(|(.., gid)| Arc::clone(gid)).collect();
+        let after_queued = has_queued.then(|| asleep.partition_point(|(until, ..)| *until > 0));
+        Ok(Self { first, later: SleepingGids { gids, after_queued } })
     }
 
     /// The streams to load before the node is ready.
     pub(crate) fn take_first(&mut self) -> Vec<Arc<str>> {
-        let soonest = self.later.drain(self.later.len().saturating_sub(LOADED_FIRST)..).rev();
+        let later = &mut self.later.gids;
+        let soonest = later.drain(later.len().saturating_sub(LOADED_FIRST)..).rev();
         self.first.iter().map(|stream| Arc::clone(&stream.gid)).chain(soonest).collect()
     }
 
@@ -123,7 +139,11 @@ impl UnfinishedTransactions {
     }
 }
 
+/// When a sleeping run must be loaded.
 fn asleep_until(line: &Line) -> Option<u64> {
+    if line.state == Known::QUEUED {
+        return Some(0);
+    }
     line.label.split(' ').find_map(|word| word.strip_prefix(Known::ASLEEP))?.parse().ok()
 }
 
@@ -161,13 +181,21 @@ fn is_queued_or_paused(known: &Known, live: &Live) -> bool {
 }
 
 /// Wakes each run once, the earliest first: that arms its timer, and counts it.
-pub(crate) async fn load(runs: Arc<Runs>, mut gids: Vec<Arc<str>>) {
-    while !gids.is_empty() {
+pub(crate) async fn load(
+    runs: Arc<Runs>,
+    SleepingGids { mut gids, mut after_queued }: SleepingGids,
+) {
+    while !gids.is_empty() || after_queued.is_some() {
         for gid in gids.drain(gids.len().saturating_sub(LOADED_AT_ONCE)..).rev() {
             runs.send(&gid, Input::Fired(NO_OP_TIMER));
         }
         if runs.after_turn(|| ()).await.is_err() {
             return;
+        }
+        if after_queued.take_if(|others| gids.len() <= *others).is_some() {
+            // The changes of a turn are noted only after its jobs.
+            _ = runs.after_turn(|| ()).await;
+            runs.table.loading_queued.fetch_sub(1, Ordering::AcqRel);
         }
     }
     runs.table.loading.fetch_sub(1, Ordering::AcqRel);

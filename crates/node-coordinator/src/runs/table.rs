@@ -47,6 +47,8 @@ pub(crate) struct RunTable {
     /// How many loads of sleeping runs have not armed all timers yet: that of the start, and those
     /// of blocks that were taken.
     pub(crate) loading: AtomicUsize,
+    /// How many of these loads have not read all their queued runs yet.
+    pub(super) loading_queued: AtomicUsize,
     table: Mutex<Table>,
 }
 
@@ -199,8 +201,8 @@ impl RunTable {
         let RunsSettings { open_max, waiting_max, first_number, .. } = *settings;
         let last = AtomicU64::new(first_number / RunId::RESERVED);
         let clock = partition_host::clock_of(of);
-        let (loading, table) = Default::default();
-        Self { epoch, last, open_max, waiting_max, clock, loading, table }
+        let (loading, loading_queued, table) = Default::default();
+        Self { epoch, last, open_max, waiting_max, clock, loading, loading_queued, table }
     }
 
     /// Creates a run, for a request or for the node itself; `None` if too many are open.

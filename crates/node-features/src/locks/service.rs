@@ -195,11 +195,8 @@ impl Locks {
     }
 
     /// Who holds a lock, for a request that did not get it.
-    pub(super) async fn held(
-        &self,
-        lock: &Arc<str>,
-        place: usize,
-    ) -> Result<wire::LockHeld, NotAsked> {
+    #[doc(hidden)]
+    pub async fn held(&self, lock: &Arc<str>, place: usize) -> Result<wire::LockHeld, NotAsked> {
         let name = Arc::clone(lock);
         let now = self.machines().now();
         let held = self.machines().visit(move |partition| view::held(partition, &name, place, now));

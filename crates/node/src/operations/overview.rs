@@ -6,6 +6,7 @@
 mod concerns;
 mod history;
 mod metrics;
+mod queues;
 mod reading;
 mod reloads;
 mod shares;
@@ -75,6 +76,13 @@ struct Shared {
     last: tokio::sync::Mutex<Vec<(Scope, Instant, OverviewWithWorkers)>>,
 }
 
+/// The calls that wait for workers, and the runs that wait for their locks.
+#[derive(Default)]
+struct WaitingWork {
+    workers: WorkerList,
+    queues: Vec<wire::SagaQueue>,
+}
+
 impl Overview {
     /// Starts to take samples.
     pub(crate) fn open(
@@ -117,17 +125,18 @@ impl Overview {
         let checked = self.0.scrapes.check(async move {
             shared.coordinator.ownership().check().await.ok()?;
             // Without optimisation, every frame that passes this future on has copies of it.
-            let (overview, workers) = Box::pin(shared.check(&Scope::ALL)).await.ok()?;
-            Some((overview.concerns, overview.unchecked.len(), Arc::new(workers)))
+            let (overview, waiting) = Box::pin(shared.check(&Scope::ALL)).await.ok()?;
+            Some((overview.concerns, overview.unchecked.len(), Arc::new(waiting)))
         });
         // Rows stay locked also while the store is down, so the resources are reported then too.
-        let (concerns, unchecked, workers) = checked.await.unwrap_or_else(|| {
+        let (concerns, unchecked, waiting) = checked.await.unwrap_or_else(|| {
             let resources = self.0.coordinator.local_resources();
             (concerns::of_resources(&resources, handfast_runtime::now_ms()), 1, Arc::default())
         });
         let is_subscription = |group: &str| self.0.groups.is_reserved(group);
         metrics::register(&concerns, unchecked, is_subscription, registry);
-        workers::register(&workers, registry);
+        workers::register(&waiting.workers, registry);
+        queues::register(&waiting.queues, &self.0.coordinator, registry);
         self.0.last_reload.lock().register(registry);
     }
 
@@ -181,7 +190,7 @@ impl Overview {
 impl Shared {
     /// The overview as it is shown.
     async fn make(&self, scope: &Scope) -> Result<OverviewWithWorkers, Problem> {
-        let (mut overview, workers) = Box::pin(self.check(scope)).await?;
+        let (mut overview, WaitingWork { workers, queues }) = Box::pin(self.check(scope)).await?;
         let wire::Overview { verdict, concerns, concerns_omitted, unchecked, .. } = &mut overview;
         // Reloads have metrics of their own, which a standby has too.
         unchecked.extend(self.last_reload.lock().line());
@@ -190,7 +199,7 @@ impl Shared {
         for concern in concerns.iter_mut().filter(|it| it.kind == ConcernKind::ParkedKeys) {
             self.add_parked(concern).await;
         }
-        Ok(OverviewWithWorkers::new(overview, workers))
+        Ok(OverviewWithWorkers::new(overview, workers, queues))
     }
 
     fn of_loss(&self, scope: &Scope) -> Option<wire::Concern> {
@@ -199,11 +208,19 @@ impl Shared {
         concerns::of_loss(loss)
     }
 
-    /// An overview with all concerns, in no order, and the workers.
-    async fn check(&self, scope: &Scope) -> Result<(wire::Overview, WorkerList), Problem> {
+    /// An overview with all concerns, in no order, and the work that waits.
+    async fn check(&self, scope: &Scope) -> Result<(wire::Overview, WaitingWork), Problem> {
         let Self { coordinator, meter, .. } = self;
         let at_ms = coordinator.role().time_of_day_ms();
-        let (census, mut resources, measured, workers) = tokio::join!(
+        let queues = async {
+            if scope.is_all() {
+                Box::pin(coordinator.api().saga_queues()).await
+            } else {
+                Vec::new()
+            }
+        };
+        let (queues, census, mut resources, measured, workers) = tokio::join!(
+            queues,
             coordinator.api().census_within(scope),
             coordinator.cluster_resources(),
             meter.measure(Some(scope)),
@@ -257,7 +274,7 @@ impl Shared {
             sample_ms: SAMPLE_EVERY.as_secs() * 1_000,
             samples: Vec::new(),
         };
-        Ok((overview, workers))
+        Ok((overview, WaitingWork { workers, queues }))
     }
 
     async fn of_projections(

@@ -38,7 +38,7 @@ pub struct Start {
     pub(crate) saga: String,
     /// The gid, input, version and labels, and when the caller wants its response.
     pub(crate) request: wire::RunRequest,
-    pub(crate) origin: Origin,
+    pub(crate) origin: StartOrigin,
     /// The caller's trace, in which the run's spans are. By default the run begins its own.
     pub trace: Trace,
     /// The rights of the caller's token. By default it may do everything.
@@ -49,7 +49,7 @@ pub struct Start {
 
 /// Who asks for a start. That is no part of the fingerprint, so a repeat finds the run whoever
 /// sends it.
-pub(crate) enum Origin {
+pub(crate) enum StartOrigin {
     /// An application or an operator, through the API.
     Request,
     /// A subscription or a flow, which begins further tries itself.
@@ -72,7 +72,7 @@ impl Start {
         Self {
             saga: saga.into(),
             request,
-            origin: Origin::Request,
+            origin: StartOrigin::Request,
             trace: Trace::default(),
             scope: Scope::ALL,
             marked_route: None,
@@ -113,7 +113,7 @@ impl Definitions {
             StartAtHolder::new(definitions, &start, permit).run_or_newest_try(request).await
         };
         // These two have gone to the holder already, to read its log.
-        if matches!(start.origin, Origin::Commit(_) | Origin::Restart(_)) {
+        if matches!(start.origin, StartOrigin::Commit(_) | StartOrigin::Restart(_)) {
             return Box::pin(here(start)).await;
         }
         let role = self.transactions.coordinator().role();
@@ -125,7 +125,7 @@ impl Definitions {
     pub(super) async fn check_start(&self, mut start: Start) -> Result<Begin, Problem> {
         let definitions = &self.within(&start.scope);
         let request = std::mem::take(&mut start.request);
-        let is_older = matches!(&start.origin, Origin::Commit(terms) if terms.is_older);
+        let is_older = matches!(&start.origin, StartOrigin::Commit(terms) if terms.is_older);
         let begin =
             StartAtHolder::new(definitions, &start, &Unlimited).plan(request, is_older).await?;
         self.transactions.coordinator().api().check_before_begin(begin.clone()).await?;
@@ -144,8 +144,8 @@ impl<'a> StartAtHolder<'a> {
         request: wire::RunRequest,
     ) -> Result<wire::TransactionView, Problem> {
         let Self { definitions, start, .. } = *self;
-        let follows_restarts =
-            request.gid.is_some() && matches!(start.origin, Origin::Request | Origin::Commit(_));
+        let follows_restarts = request.gid.is_some()
+            && matches!(start.origin, StartOrigin::Request | StartOrigin::Commit(_));
         // Boxed, because every start holds this future, and few come there.
         if follows_restarts
             && definitions.sagas.has_restarts(&start.saga)

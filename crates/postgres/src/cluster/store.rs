@@ -119,7 +119,8 @@ impl Store {
     /// It is not listed; the call may be repeated.
     pub fn join(&self, me: Member) -> Result<(), LogError> {
         let database = &self.0.database;
-        database.pooled(|link| announce(link, &me)).map_err(|trouble| database.error(trouble))?;
+        let announced = database.pooled(|link| announce(database, link, &me));
+        announced.map_err(|trouble| database.error(trouble))?;
         let mut migration = Migration::new(database);
         migration.attempt();
         let mut membership = self.0.membership.lock();
@@ -339,11 +340,15 @@ impl Store {
     }
 }
 
-fn announce(link: &mut Link, me: &Member) -> Result<(), Trouble> {
+/// Also finds out whether older nodes live. One that is silent for a moment may only be restarting.
+fn announce(database: &Database, link: &mut Link, me: &Member) -> Result<(), Trouble> {
     let [name, address, version] = me.bytes();
     let args = [arg(&name), arg(&address), arg(&version), arg(&schema::ANNOUNCED_FORMAT)];
-    link.query("SELECT {s}.announce($1, $2, $3, $4)", &args, Wait::up_to(2 * ANNOUNCE_EVERY))
-        .map(drop)
+    let sql = "SELECT {s}.announce($1, $2, $3, $4), EXISTS (SELECT FROM {s}.node \
+        WHERE name <> $1 AND format_max < $4 AND seen_at > now() - interval '30 s')";
+    let rows = link.query(sql, &args, Wait::up_to(2 * ANNOUNCE_EVERY))?;
+    database.set_older_nodes(rows.iter().any(|row| row.get(1)));
+    Ok(())
 }
 
 fn keep_listed(shared: &Weak<Shared>) {
@@ -353,7 +358,7 @@ fn keep_listed(shared: &Weak<Shared>) {
         let mut watcher = shared.watcher.lock();
         let Some(me) = shared.membership.lock().member.clone() else { return };
         // The node's other calls report an outage.
-        let is_up = announce(&mut watcher.link, &me).is_ok();
+        let is_up = announce(&shared.database, &mut watcher.link, &me).is_ok();
         // An owner does not watch, but must know what was acknowledged when it is a standby again.
         if is_up && watcher.polled_at.is_some_and(|at| at.elapsed() >= ANNOUNCE_EVERY) {
             let _ = watcher.poll();

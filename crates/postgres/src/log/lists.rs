@@ -116,6 +116,10 @@ impl LogReader for Lists {
         self.reader.tenure().database().is_migrated()
     }
 
+    fn has_older_nodes(&self) -> bool {
+        self.reader.tenure().database().has_older_nodes()
+    }
+
     fn list_labelled(&self, query: &ListQuery, words: &[String]) -> Result<Page, LogError> {
         if !words.is_empty() && !self.is_migrated() {
             return Ok(Page { lines: Vec::new(), next: None });

@@ -192,15 +192,17 @@ async fn a_first_try_that_the_log_lacks_does_not_run_again() {
 }
 
 #[tokio::test]
-async fn the_node_begins_a_try_that_a_lock_has_refused() {
+async fn a_try_whose_lock_is_held_is_queued() {
     let locks = json!({ "locks": ["stock"], "lock_wait": "50ms" });
     let (world, service) = shop(with(order(json!([charge()])), locks)).await;
     aborted(&world, "o").await;
     service.answer(repaired);
     let lock = json!({ "ttl_ms": 600_000, "wait_ms": 20_000 });
     expect(world.post("/v1/locks/stock:acquire", lock).await, 200, "");
-    expect(restart(&world, "o").await, 409, "lock_held");
-    assert_eq!(restart_all(&world, json!({ "dry_run": true })).await["taken"], json!(["o"]));
+    expect(restart(&world, "o").await, 200, "");
+    let queued = world.get("/v1/transactions?state=queued").await.body;
+    assert_eq!(queued["transactions"][0]["gid"], "o:try2", "{queued}");
+    assert_eq!(restart_all(&world, json!({ "dry_run": true })).await["already"], json!(["o"]));
     expect(tell(&world, "o", "abort", json!({})).await, 409, "wrong_state");
 
     let released = world.post("/v1/locks/stock:release", json!({ "reason": "it hangs" })).await;

@@ -169,9 +169,9 @@ async fn a_start_waits_for_a_lock_unless_its_own_transaction_holds_it() {
     ok(world.post(BEGIN, holder).await);
     assert_eq!(world.post("/v1/transactions/holder/branches", book("r")).await.code(), "bad_lock");
     ok(world.post(BEGIN, json!({ "gid": "t", "branches": [book("r")] })).await);
-    assert_eq!(answers(&world, "t", "is held by").await["stuck"], false);
-    commit(&world, "holder").await;
     ended(&world, "t", "committed").await;
+    shows(&world, "r", |run| run["queued"]["behind"] == "holder").await;
+    commit(&world, "holder").await;
     ended(&world, "r", "committed").await;
 }
 

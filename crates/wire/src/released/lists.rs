@@ -31,7 +31,7 @@ pub struct TransactionLine {
 
 convert!(TransactionLine <=> ListedTransaction {
     gid, state, stuck, stuck_at, waiting, resources, saga, changed_at_ms
-} and { labels, steps, restarted });
+} and { labels, steps, restarted, queued });
 
 /// The first form of [`TransactionList`], which explains the fields and has more.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -114,4 +114,4 @@ convert!(Transaction <=> TransactionView {
     gid, outcome, state, saga, decide, stuck, waiting, past_no_return, reason, decided_at_ms,
     deadline_at_ms, asking, locks, input, trace_id, joinable, join, sessions, branches, results,
     timeline
-} and { labels, step_failures, restart_of, restarted_as });
+} and { labels, step_failures, restart_of, restarted_as, queued });

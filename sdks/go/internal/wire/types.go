@@ -478,6 +478,13 @@ type QueryCheck struct {
 	Query []EventQuery `json:"query"`
 }
 
+type QueuedRun struct {
+	Behind string   `json:"behind,omitzero"`
+	Locks  []string `json:"locks"`
+	OnHold bool     `json:"on_hold,omitzero"`
+	Since  int64    `json:"since_ms"`
+}
+
 type ReadEvents struct {
 	After         int64        `json:"after,omitzero"`
 	Backwards     bool         `json:"backwards,omitzero"`
@@ -815,6 +822,7 @@ type Transaction struct {
 	Locks        []string               `json:"locks,omitempty"`
 	Outcome      string                 `json:"outcome"`
 	PastNoReturn bool                   `json:"past_no_return,omitzero"`
+	Queued       *QueuedRun             `json:"queued,omitzero"`
 	Reason       *AbortReason           `json:"reason,omitzero"`
 	RestartOf    string                 `json:"restart_of,omitzero"`
 	RestartedAs  string                 `json:"restarted_as,omitzero"`
@@ -833,6 +841,7 @@ type TransactionLine struct {
 	ChangedAt int64             `json:"changed_at_ms"`
 	GID       string            `json:"gid"`
 	Labels    map[string]string `json:"labels,omitempty"`
+	Queued    *QueuedRun        `json:"queued,omitzero"`
 	Resources []string          `json:"resources"`
 	Restarted bool              `json:"restarted,omitzero"`
 	Saga      string            `json:"saga,omitzero"`

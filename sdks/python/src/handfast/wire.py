@@ -346,6 +346,16 @@ class ProjectionProgress(_ProjectionProgress, total=False):
     live: bool
 
 
+class _QueuedRun(TypedDict):
+    locks: list[str]
+    since_ms: int
+
+
+class QueuedRun(_QueuedRun, total=False):
+    behind: str
+    on_hold: bool
+
+
 ReceiptStatus = Literal["taken", "kept", "repeated", "ignored"]
 
 
@@ -1073,6 +1083,7 @@ class _TransactionLine(TypedDict):
 
 class TransactionLine(_TransactionLine, total=False):
     labels: dict[str, str]
+    queued: QueuedRun
     restarted: bool
     saga: str
     steps: list[CurrentStep]
@@ -1332,6 +1343,7 @@ class Transaction(_Transaction, total=False):
     labels: dict[str, str]
     locks: list[str]
     past_no_return: bool
+    queued: QueuedRun
     reason: AbortReason
     restart_of: str
     restarted_as: str

@@ -62,7 +62,7 @@ impl Transition<'_> {
     /// After a vote yes, or the caller's `:commit`: decides, waits for the caller, or starts the
     /// next branches.
     pub(crate) fn advance(&mut self) {
-        let Some(voting) = &self.live.voting else { return };
+        let Some(voting) = self.live.voting.as_ref().filter(|_| !self.is_queued()) else { return };
         if voting.is_held() {
             let hold = voting.plan.as_ref().filter(|_| voting.hold && !voting.open);
             let hold = hold.map(|plan| (Timer::Votes(voting.run), plan.terms.timeout_ms));

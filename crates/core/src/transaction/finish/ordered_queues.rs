@@ -4,7 +4,7 @@
 //! different transactions. The machine sees only its own transaction, so it only reports its
 //! deliveries' positions, and the driver keeps the order between transactions.
 
-use alloc::{format, string::String, vec::Vec};
+use alloc::{format, string::String, sync::Arc, vec::Vec};
 
 use crate::{
     machine::Queued,
@@ -26,6 +26,20 @@ impl Known {
         // Not only those with a key: an operator may have replaced the work that had one.
         plan.branches.iter().find(|planned| planned.kind == Kind::Deliver)?;
         Some(indices(self).filter_map(|branch| self.queue_position(branch)).collect())
+    }
+
+    /// Whether a stuck delivery has given up its place, so that those behind it may go on.
+    pub fn has_left_order(&self, branch: Index) -> bool {
+        self.calls(branch).is_some_and(|it| it.leaves_order_if_stuck && it.order_key.is_none())
+    }
+
+    pub(crate) fn leave_order_when_stuck(&mut self, branch: Index) {
+        if self.calls(branch).is_some_and(|calls| calls.leaves_order_if_stuck)
+            && let Some(plan) = &mut self.plan
+            && let Work::Calls(calls) = &mut Arc::make_mut(plan).branches[usize::from(branch)].work
+        {
+            calls.order_key = None;
+        }
     }
 
     /// A delivery enters when those before it are finished and, if it is delayed, when it is due.

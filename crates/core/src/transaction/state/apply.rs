@@ -87,7 +87,10 @@ impl Known {
             Record::Rerun { branch, reason } => {
                 self.set_fate(*branch, Fate::Rerun(reason.clone()));
             }
-            Record::Stuck { branch, detail } => self.set_fate(*branch, Fate::Stuck(detail.clone())),
+            Record::Stuck { branch, detail } => {
+                self.set_fate(*branch, Fate::Stuck(detail.clone()));
+                self.leave_order_when_stuck(*branch);
+            }
             Record::Resolved { branch, committed, open, reason } => {
                 let committed = *committed;
                 let open = *open;
@@ -99,6 +102,7 @@ impl Known {
             Record::Restarted { next, .. } => {
                 self.failures_and_restart_mut().next_try = Some((**next).clone())
             }
+            Record::LeftQueue { at_ms } => self.apply_left_queue(*at_ms),
             Record::Finished => self.finished = true,
             Record::Claimed { ballot } => self.claimed = self.claimed.max(*ballot),
             Record::Promised { ballot } => self.acceptor.apply(Change::Promised(*ballot)),
@@ -121,6 +125,7 @@ impl Known {
             | Record::Paused { .. }
             | Record::Resumed { .. }
             | Record::AskedBack
+            | Record::Queued
             | Record::Delegated(_) => {}
         }
     }

@@ -80,6 +80,9 @@ impl Known {
             }
             Record::Failed { failure } => has(&failure.branch).and(planned),
             Record::Restarted { .. } => self.check_restarted(),
+            Record::Queued | Record::LeftQueue { .. } => {
+                require(self.is_queued(), "the transaction is not queued")
+            }
         }
     }
 

@@ -167,8 +167,11 @@ impl Known {
     }
 
     /// Whether a branch waits, and nothing else happens until a wait ends: no branch is stuck,
-    /// prepared, called, or due to be called.
+    /// prepared, called, or due to be called. A queued run only waits, too.
     pub fn only_waits(&self) -> bool {
+        if self.is_queued() {
+            return true;
+        }
         let Some(plan) = self.plan.as_deref().filter(|plan| plan.has_rules()) else { return false };
         let is_at_rest =
             |branch| self.waits(branch).is_some() || self.has_nothing_to_do(plan, branch);

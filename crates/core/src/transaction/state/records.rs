@@ -314,6 +314,13 @@ records! {
             /// The reason, and who gave the command.
             reason: String,
         },
+        /// The run waits in its queue. Its plan says so too, because the log may end before this.
+        Queued,
+        /// A queued run has its locks, and may be called from here on.
+        LeftQueue {
+            /// When, in ms since 1970. Its deadline counts from then.
+            at_ms: u64,
+        },
     }
 }
 

@@ -54,6 +54,8 @@ pub struct Known {
     pub claimed: Ballot,
     /// Shared, because many steps copy the whole state.
     pub(crate) failures_and_restart: Option<Arc<FailuresAndRestart>>,
+    /// Whether it was queued, and has begun since.
+    pub(crate) has_left_queue: bool,
 }
 
 /// A branch, as known from the log.
@@ -142,6 +144,7 @@ impl Known {
             acceptor: Acceptor::default(),
             claimed: Ballot::default(),
             failures_and_restart: None,
+            has_left_queue: false,
         }
     }
 

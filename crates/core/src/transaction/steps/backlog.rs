@@ -63,7 +63,7 @@ impl Known {
             && self.decision == Some(Decision::Commit)
             && !self.is_mixed()
             && indices(self).all(|at| self.kind(at) == Kind::Deliver || !self.is_pending(at));
-        !self.finished && !releases_now
+        !self.finished && !releases_now && !self.has_never_left_queue()
     }
 }
 

@@ -63,6 +63,10 @@ impl Saved {
         if known.next_try().is_some() {
             add(Known::RESTARTED, "");
         }
+        if known.is_queued() {
+            add(Known::ASLEEP, &u64::MAX.to_string());
+            return Summary { state: Known::QUEUED, label };
+        }
         if !known.has_rules() || known.waiting().next().is_none() {
             return Summary { state: known.state(), label };
         }

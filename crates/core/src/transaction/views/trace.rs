@@ -140,6 +140,7 @@ impl Display for Input {
                 write!(f, "returned {run} #{branch} {}", output.0)
             }
             Self::Failed { run, failure } => write!(f, "failed {run} {failure}"),
+            Self::LeaveQueue { run, now_ms } => write!(f, "leave queue {run} at {now_ms}"),
             Self::SaveFailures => f.write_str("save failures"),
         }
     }

@@ -53,6 +53,7 @@ pub(crate) fn write_history_record(record: &Record, f: &mut Formatter<'_>) -> fm
             write!(f, "Rescheduled #{branch} until {until_ms}")
         }
         Record::Paused { branch, detail } => write!(f, "Paused #{branch} {detail}"),
+        Record::LeftQueue { at_ms } => write!(f, "LeftQueue at {at_ms}"),
         Record::Resumed { branch } => write!(f, "Resumed #{branch}"),
         Record::LateResult { branch, attempt } => write!(f, "LateResult #{branch} {attempt}"),
         Record::Failed { failure } => write!(f, "Failed {failure}"),

@@ -72,6 +72,7 @@ pub(super) fn recorded_line(
     if let Some(known) = &saved.known {
         listed.stuck_at = stuck::stuck_at(known, &Live::default());
         listed.waiting = rules::waiting(known);
+        listed.queued = rules::queued_run(known);
     }
     if has_steps {
         listed.steps = recorded_steps(&saved);

@@ -14,7 +14,7 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 use handfast_core::{
     id::RunId,
     labels,
-    transaction::{Transaction, Voting},
+    transaction::{Known, Transaction, Voting},
 };
 use handfast_log::{ListQuery, LogError, LogReader, Page, Position};
 use handfast_node_base::platform::{list_scans::Scans, partition_host::Partition, scope::Scope};
@@ -371,6 +371,10 @@ fn log_query(filter: &wire::TransactionFilter) -> Result<Option<ListQuery>, Reje
             let at = filter.resource.as_ref().map(|at| format!("!stuck@{at}"));
             query.label = Some(at.unwrap_or_else(|| "!stuck".into()));
         }
+        Some("queued") => {
+            query.open_only = true;
+            query.states = vec![Known::QUEUED.into()];
+        }
         Some("preparing" | "held") => return Ok(None),
         Some(
             name @ ("running" | "deciding" | "committing" | "aborting" | "committed" | "aborted"
@@ -378,12 +382,14 @@ fn log_query(filter: &wire::TransactionFilter) -> Result<Option<ListQuery>, Reje
         ) => {
             query.states = vec![name.into()];
             query.states.extend(MAY_WAIT.contains(&name).then(|| format!("{name}{WAITING}")));
+            query.states.extend((name == "running").then(|| Known::QUEUED.into()));
             query.open_only = !matches!(name, "committed" | "aborted" | "mixed");
         }
         Some(other) => {
             return Err(Rejected::WrongState(format!(
                 "unknown state `{other}`; there are open, in-doubt, stuck, preparing, held, \
-                 running, deciding, committing, aborting, committed, aborted, mixed, retrying"
+                 running, deciding, committing, aborting, committed, aborted, mixed, retrying, \
+                 queued"
             )));
         }
     }
@@ -394,7 +400,7 @@ fn log_query(filter: &wire::TransactionFilter) -> Result<Option<ListQuery>, Reje
     }
     let Some(is_wanted) = filter.waiting else { return Ok(Some(query)) };
     if query.states.is_empty() {
-        let others = ["deciding", "committed", "aborted", "mixed"];
+        let others = ["deciding", "committed", "aborted", "mixed", Known::QUEUED];
         query.states.extend(MAY_WAIT.into_iter().chain(others).map(String::from));
         query.states.extend(MAY_WAIT.map(|name| format!("{name}{WAITING}")));
     }

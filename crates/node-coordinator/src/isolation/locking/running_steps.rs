@@ -95,6 +95,9 @@ impl RunningSteps {
         (known, origin): (&Known, Origin),
         afterwards: impl FnOnce(Arc<str>) -> F + Send + 'static,
     ) -> bool {
+        if known.has_never_left_queue() {
+            return false;
+        }
         let inherited = self.inherited(known, origin);
         if !self.are_awaited(gid) && !self.may_run(gid, &inherited) {
             return false;

@@ -21,7 +21,7 @@ use handfast_node_base::platform::{cluster::node_calls::To, partition_host::Part
 use handfast_node_features::locks::{ByGid, ListLocks, ReleaseLocks};
 use tokio::time::{Instant, sleep};
 
-use super::{LocksAtOwner, running_steps::Origin};
+use super::{LocksAtOwner, may_have_begun, running_steps::Origin};
 use crate::model::Rejected;
 
 /// The time between two sweeps, unless blocks have moved to this share.
@@ -132,9 +132,12 @@ impl LocksAtOwner {
             // A transaction with damaged records may be open, so its locks stay.
             let Ok(seen) = partition.look(&gid) else { continue };
             let (saved, live) = seen.unwrap_or_default();
-            let open = match live.voting {
-                Some(voting) => Some(voting.run),
-                None => saved.known.as_ref().filter(|it| it.needs_locks()).map(|known| known.run),
+            let open = match &saved.known {
+                Some(known) => {
+                    let needs_them = known.needs_locks() || may_have_begun(&self.runs, &gid, known);
+                    needs_them.then_some(known.run)
+                }
+                None => live.voting.map(|voting| voting.run),
             };
             if let Some(run) = open {
                 self.table.adopt(&gid, run, held);

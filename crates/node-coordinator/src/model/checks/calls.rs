@@ -214,6 +214,7 @@ impl Rules {
             undo: call("undo", &branch.undo)?.or(call("cancel", &branch.cancel)?),
             absent_is_undone: branch.absent_is_undone,
             order_key: branch.order_key.clone(),
+            leaves_order_if_stuck: false,
         })
     }
 

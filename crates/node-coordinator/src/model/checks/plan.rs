@@ -357,6 +357,7 @@ impl Rules {
             labels: Vec::new(),
             restart: None,
             has_starter: false,
+            queue: None,
         })
     }
 

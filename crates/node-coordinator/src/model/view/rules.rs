@@ -62,3 +62,12 @@ pub(crate) fn add(view: &mut BranchView, known: &Known, at: Index, rules: &Rules
         view.state = BranchState::Waiting;
     }
 }
+
+/// What a run waits for, if it is queued.
+pub(crate) fn queued_run(known: &Known) -> Option<wire::QueuedRun> {
+    let terms = known.queue_terms().filter(|_| known.is_queued())?;
+    let mut queued = wire::QueuedRun::default();
+    queued.since_ms = terms.since_ms;
+    queued.locks.clone_from(&terms.locks);
+    Some(queued)
+}

@@ -4,7 +4,12 @@
 //! so that waits do not keep new transactions out. `runs::sleep` calls this when the partition
 //! evicts or wakes a machine.
 
-use std::{collections::BTreeMap, num::NonZeroU32, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    num::NonZeroU32,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use handfast_core::id::RunId;
 use handfast_runtime::{Armed, now_ms};
@@ -59,6 +64,11 @@ impl RunTable {
     /// Whether another transaction that can wait may begin.
     pub(crate) fn has_room_to_wait(&self) -> bool {
         self.waited() < self.waiting_max
+    }
+
+    /// Whether a queued run may be unknown, after a start or a move.
+    pub(crate) fn has_unread_queued_runs(&self) -> bool {
+        self.loading_queued.load(Ordering::Acquire) > 0
     }
 
     /// Whether half of `open_max` is taken.

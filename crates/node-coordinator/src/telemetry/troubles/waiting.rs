@@ -1,6 +1,6 @@
-//! Counts the runs that only wait for a signal, a time or a reply, grouped by their saga and
-//! waiting branches. Such runs leave memory, so metrics and the operators' views could not count
-//! them otherwise. `troubles.rs` reports each change.
+//! Counts the runs that are queued, or only wait for a signal, a time or a reply, grouped by
+//! their saga and waiting branches. Such runs leave memory, so metrics and the operators' views
+//! could not count them otherwise. `troubles.rs` reports each change.
 //!
 //! Millions of runs may wait for a year. So each costs 16 bytes in a hash table, and all counts are
 //! updated as runs come and go: no query walks over the runs.
@@ -72,7 +72,7 @@ impl WaitingSagaBranches {
 impl WaitCounts {
     /// Notes a run that may have changed. Returns whether it only waits.
     pub(super) fn note(&self, gid: &Arc<str>, known: &Known) -> bool {
-        if !known.has_rules() {
+        if !known.has_rules() && known.queue_terms().is_none() {
             return false;
         }
         let place = known.only_waits().then(|| WaitingSagaBranches::of(known));

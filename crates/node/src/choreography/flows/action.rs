@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     choreography::retried_runs::{Fate, NextStep, RetriedRuns},
-    sagas::{Caused, Origin, Start},
+    sagas::{Caused, Start, StartOrigin},
 };
 
 /// The branch that publishes the message; `None` if the action is a saga.
@@ -162,7 +162,7 @@ impl Flows {
             request.gid = Some(gid);
             request.input = Some(input);
             request.wait = Some(Wait::None);
-            let origin = Origin::Message(Caused {
+            let origin = StartOrigin::Message(Caused {
                 correlationid: Some(action.correlationid.clone()),
                 causationid: Some(action.causationid.clone()),
                 starter: TryStarter::Flow,

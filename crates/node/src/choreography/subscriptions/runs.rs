@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     choreography::retried_runs::{Fate, NextStep, RetriedRuns, RunFailure, fate},
-    sagas::{Caused, Definitions, Origin, Start},
+    sagas::{Caused, Definitions, Start, StartOrigin},
 };
 
 impl From<RunFailure> for NotHandled {
@@ -94,7 +94,7 @@ impl Subscriber {
         let causationid = Some(message.id.clone());
         let caused = Caused { correlationid, causationid, starter: Subscription };
         let start = Start {
-            origin: Origin::Message(caused),
+            origin: StartOrigin::Message(caused),
             trace: message.trace(),
             ..Start::new(saga, request)
         };

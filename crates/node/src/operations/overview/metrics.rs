@@ -8,7 +8,6 @@ use std::{
 
 use handfast_core::id::check_name;
 use handfast_node_base::platform::tasks::Tasks;
-use handfast_node_coordinator::workers::WorkerList;
 use handfast_wire::Concern;
 use prometheus_client::{
     metrics::{
@@ -19,6 +18,8 @@ use prometheus_client::{
 };
 use tokio::sync::watch;
 
+use super::WaitingWork;
+
 /// How long a scrape waits for its check. One that waits for a silent share serves the next scrape.
 const WAIT: Duration = Duration::from_secs(1);
 /// An older check tells nothing.
@@ -27,7 +28,7 @@ const AGE_MAX: Duration = Duration::from_secs(60);
 pub(super) const SERIES_MAX: usize = 100;
 
 /// All concerns, how many parts could not be checked, and the workers.
-type Findings = (Vec<Concern>, usize, Arc<WorkerList>);
+type Findings = (Vec<Concern>, usize, Arc<WaitingWork>);
 
 /// Runs one check at a time for the scrapes.
 pub(super) struct Scrapes {

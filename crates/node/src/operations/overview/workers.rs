@@ -38,14 +38,23 @@ pub struct OverviewWithWorkers {
     /// The suspended sagas, steps and resources, the oldest first. They do not change the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub suspensions: Vec<wire::Suspension>,
+    /// The sagas with queued runs, the longest queue first. At most 100, and only for a token
+    /// without a scope.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queues: Vec<wire::SagaQueue>,
 }
 
 impl OverviewWithWorkers {
-    pub(super) fn new(overview: wire::Overview, list: WorkerList) -> Self {
+    pub(super) fn new(
+        overview: wire::Overview,
+        list: WorkerList,
+        queues: Vec<wire::SagaQueue>,
+    ) -> Self {
         Self {
             overview,
             workers: longest_waits_first(&list).take(QUEUES_MAX).cloned().collect(),
             suspensions: Vec::new(),
+            queues,
         }
     }
 }
@@ -113,7 +122,7 @@ fn fault(queue: &WorkerQueue, lease_ms: u64) -> Option<(ConcernKind, String)> {
 
 type Labels<'a> = Vec<(&'static str, &'a str)>;
 /// The name and the help text of a metric, and its value.
-type Metric<T> = (&'static str, &'static str, fn(&T) -> u64);
+pub(super) type Metric<T> = (&'static str, &'static str, fn(&T) -> u64);
 
 pub(super) fn register(list: &WorkerList, registry: &mut Registry) {
     let mut of_resources = BTreeMap::<Labels<'_>, (u64, u64)>::new();
@@ -152,7 +161,11 @@ fn series_of_queues(list: &WorkerList) -> BTreeMap<Labels<'_>, WorkerQueue> {
     series
 }
 
-fn add_gauges<T>(metrics: &[Metric<T>], series: &BTreeMap<Labels<'_>, T>, registry: &mut Registry) {
+pub(super) fn add_gauges<T>(
+    metrics: &[Metric<T>],
+    series: &BTreeMap<Labels<'_>, T>,
+    registry: &mut Registry,
+) {
     for (name, help, value) in metrics {
         let family = Family::<Vec<(&str, String)>, Gauge>::default();
         for (labels, of) in series {

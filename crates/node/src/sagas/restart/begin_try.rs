@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{input_of, saga_of};
-use crate::sagas::{Definitions, Origin, Start, start::AbortedRun};
+use crate::sagas::{Definitions, Start, StartOrigin, start::AbortedRun};
 
 /// How long the first record of a try may take to reach the log.
 const STORED_WITHIN: Duration = Duration::from_secs(10);
@@ -116,7 +116,7 @@ impl Start {
         request.wait = Some(wire::Wait::None);
         let aborted = AbortedRun { gid: gid.into(), known: known.clone() };
         Ok(Self {
-            origin: Origin::Restart(Box::new(aborted)),
+            origin: StartOrigin::Restart(Box::new(aborted)),
             marked_route: marked_route(known),
             ..Self::new(saga_of(known)?.0, request)
         })

@@ -18,10 +18,13 @@ use crate::sagas::start::StartAtHolder;
 /// The longest pause between two looks at the newest try.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
+/// How long a caller is kept waiting for a queued run, as for any other planned wait.
+const QUEUE_WAIT: Duration = Duration::from_millis(handfast_core::transaction::WAITS_BRIEFLY_MS);
+
 /// When a start wants its response.
 #[derive(Clone, Copy)]
 pub(crate) struct WantedResponse {
-    waits: bool,
+    pub(crate) waits: bool,
     is_after_apply: bool,
 }
 
@@ -102,7 +105,8 @@ impl StartAtHolder<'_> {
         let transactions = &self.definitions.transactions;
         let api = transactions.coordinator().api();
         let wait_ms = if response.waits { transactions.rules().limits.wait_ms_max } else { 0 };
-        let end = Instant::now() + Duration::from_millis(wait_ms);
+        let began = Instant::now();
+        let end = began + Duration::from_millis(wait_ms);
         let mut backoff = Backoff::new();
         let mut gid = requested.to_owned();
         loop {
@@ -118,7 +122,9 @@ impl StartAtHolder<'_> {
                 continue;
             }
             let mut shown = shown?;
-            let only_waits = !shown.waiting.is_empty() && newest.known.only_waits();
+            let is_queued_for_long = shown.queued.is_some() && began.elapsed() >= QUEUE_WAIT;
+            let waits = !shown.waiting.is_empty() || is_queued_for_long;
+            let only_waits = waits && newest.known.only_waits();
             let is_reached = match shown.state {
                 State::Committed | State::Aborted | State::Mixed => true,
                 State::Committing => !response.is_after_apply || only_waits,

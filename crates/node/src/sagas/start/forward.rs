@@ -12,7 +12,7 @@ use handfast_node_coordinator::{HolderResponse, checks::Trace, encode_response};
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use super::{Origin, Start};
+use super::{Start, StartOrigin};
 use crate::sagas::{Caused, Definitions};
 
 /// Runs a saga. It is not sent again by itself: a refusal of the second call would hide that the
@@ -45,7 +45,8 @@ impl RunSaga {
         let Start { saga: name, request: mut wanted, origin, trace, scope, marked_route } = start;
         let holder = To::holder_of(wanted.gid.get_or_insert_with(|| scope.new_gid()));
         let labels = std::mem::take(&mut wanted.labels);
-        let caused = if let Origin::Message(caused) = origin { caused } else { Caused::default() };
+        let caused =
+            if let StartOrigin::Message(caused) = origin { caused } else { Caused::default() };
         (holder, Self { name, wanted, caused, trace, scope, marked_route, labels })
     }
 
@@ -54,8 +55,11 @@ impl RunSaga {
         let Self { name: saga, wanted: mut request, caused, trace, scope, marked_route, labels } =
             self;
         request.labels = labels;
-        let origin =
-            if caused.causationid.is_some() { Origin::Message(caused) } else { Origin::Request };
+        let origin = if caused.causationid.is_some() {
+            StartOrigin::Message(caused)
+        } else {
+            StartOrigin::Request
+        };
         let start = Start { saga, request, origin, trace, scope, marked_route };
         encode_response(sagas.start(start, &Unlimited).await)
     }

@@ -8,7 +8,7 @@ use handfast_node_base::problem::Problem;
 use handfast_wire as wire;
 use serde_json::{Value as Json, json};
 
-use super::{Origin, Start};
+use super::{Start, StartOrigin};
 use crate::sagas::{
     Definitions,
     restart::{input_of, saga_of},
@@ -22,7 +22,7 @@ impl Definitions {
         start: &Start,
         request: &wire::RunRequest,
     ) -> Result<Option<u32>, Problem> {
-        let Origin::Commit(terms) = &start.origin else { return Ok(None) };
+        let StartOrigin::Commit(terms) = &start.origin else { return Ok(None) };
         let is_valid = |gid: &&str| handfast_core::id::check_name(gid).is_ok();
         let Some(gid) = request.gid.as_deref().filter(is_valid) else { return Ok(None) };
         let run = self.transactions.coordinator().api().stored_run(gid).await?;

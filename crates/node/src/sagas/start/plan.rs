@@ -19,7 +19,7 @@ use handfast_node_coordinator::{
 use handfast_saga::{pausing_steps, with_all_default_rules};
 use handfast_wire as wire;
 
-use super::{AbortedRun, Origin, StartAtHolder};
+use super::{AbortedRun, StartAtHolder, StartOrigin};
 use crate::sagas::{StoredVersion, found, restart::input_of};
 
 /// Ends the fingerprint of a run whose request asked for another version than the last one. A
@@ -88,7 +88,7 @@ impl StartAtHolder<'_> {
             begin.fingerprint += OLDER_VERSION;
         }
         self.add_context(&saga, &mut begin);
-        if let Origin::Restart(aborted) = &start.origin {
+        if let StartOrigin::Restart(aborted) = &start.origin {
             Box::pin(self.continue_aborted(aborted, &mut begin)).await?;
         }
         Ok(begin)
@@ -102,7 +102,7 @@ impl StartAtHolder<'_> {
         run: &wire::TransactionRequest,
         given: wire::Labels,
     ) -> Result<wire::Labels, Problem> {
-        let is_restart = matches!(self.start.origin, Origin::Restart(_));
+        let is_restart = matches!(self.start.origin, StartOrigin::Restart(_));
         let (false, Some(input), Some(gid)) = (is_restart, &run.input, &run.gid) else {
             return Ok(wire::Labels::new());
         };
@@ -115,7 +115,7 @@ impl StartAtHolder<'_> {
         let wire::Definition { name, version, defaults, .. } = &saga.saga.definition;
         if let Some(terms) = &mut begin.terms {
             terms.saga = Some(format!("{name}@{version}"));
-            terms.has_starter = matches!(self.start.origin, Origin::Message(_));
+            terms.has_starter = matches!(self.start.origin, StartOrigin::Message(_));
             terms.pausing_steps = pausing_steps(&saga.saga.definition);
             let release = defaults.as_ref().and_then(|defaults| defaults.release_locks);
             terms.releases_locks_early = release == Some(wire::ReleaseLocks::BeforeDeliveries);
@@ -124,7 +124,7 @@ impl StartAtHolder<'_> {
         if let Some(prefix) = prefix {
             require_marks(begin, prefix, name, &version.to_string());
         }
-        if let Origin::Message(caused) = &self.start.origin {
+        if let StartOrigin::Message(caused) = &self.start.origin {
             caused.pass_on(&saga.saga.definition, begin);
             if split(&begin.gid).1 < TRIES_MAX {
                 next_try::leave_to_last_try(begin, caused.starter);

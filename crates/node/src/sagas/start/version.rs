@@ -4,16 +4,11 @@
 //! lookup. If that is refused and the gid has a run, it is tried with the version of that run.
 //! A start with a commit also repeats a run of a version that it does not name.
 
-use std::time::Duration;
-
 use handfast_node_base::problem::Problem;
 use handfast_wire as wire;
 
-use super::{Origin, StartAtHolder, plan::OLDER_VERSION};
+use super::{StartAtHolder, StartOrigin, plan::OLDER_VERSION};
 use crate::sagas::restart::WantedResponse;
-
-/// The longest wait of a delivered start for locks. It is retried, and others need its place.
-const START_LOCK_WAIT: Duration = Duration::from_secs(1);
 
 /// A version as a request means it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,11 +30,11 @@ impl StartAtHolder<'_> {
         let versions = sagas.line(name).map(|line| line.versions).unwrap_or_default();
         let last = versions.last().copied();
         let chosen = match &self.start.origin {
-            Origin::Restart(_) => return Box::pin(self.begin_version(request, false)).await,
-            Origin::Commit(terms) => {
+            StartOrigin::Restart(_) => return Box::pin(self.begin_version(request, false)).await,
+            StartOrigin::Commit(terms) => {
                 ChosenVersion { number: Some(terms.version), is_older: terms.is_older }
             }
-            Origin::Request | Origin::Message(_) => {
+            StartOrigin::Request | StartOrigin::Message(_) => {
                 let number = request.version.or(last);
                 ChosenVersion { number, is_older: number != last }
             }
@@ -49,7 +44,7 @@ impl StartAtHolder<'_> {
             || sagas.has_withdrawn(name);
         let repeat = (has_changed && request.gid.is_some()).then(|| request.clone());
         let gid = request.gid.clone();
-        if matches!(self.start.origin, Origin::Commit(_)) {
+        if matches!(self.start.origin, StartOrigin::Commit(_)) {
             request.version = chosen.number;
         }
         let mut refusal = match self.begin_version(request, chosen.is_older).await {
@@ -87,7 +82,7 @@ impl StartAtHolder<'_> {
         Ok(run.and_then(|(saga, fingerprint)| {
             let number = saga.strip_prefix(&self.start.saga)?.strip_prefix('@')?.parse().ok()?;
             let is_older = fingerprint.ends_with(OLDER_VERSION);
-            let is_meant = matches!(self.start.origin, Origin::Commit(_))
+            let is_meant = matches!(self.start.origin, StartOrigin::Commit(_))
                 || request.version.map_or(!is_older, |wanted| wanted == number);
             is_meant.then_some(ChosenVersion { number: Some(number), is_older })
         }))
@@ -105,13 +100,22 @@ impl StartAtHolder<'_> {
             let is_same = first == begin.fingerprint;
             return Box::pin(self.follow_if(is_same, &begin.gid, response)).await;
         }
-        let mut depth = 0;
-        if let Origin::Commit(terms) = &self.start.origin {
-            begin.locks.wait = begin.locks.wait.min(START_LOCK_WAIT);
-            depth = terms.depth;
-        }
+        let depth =
+            if let StartOrigin::Commit(terms) = &self.start.origin { terms.depth } else { 0 };
         let transactions = &self.definitions.transactions;
         transactions.api_within(&self.start.scope).pin_started_versions(&mut begin, depth).await?;
-        transactions.coordinator().api().check_and_begin(begin, &self.start.trace).await
+        let api = transactions.coordinator().api();
+        // No caller waits for these, who could be told that a lock is held.
+        let must_begin =
+            matches!(self.start.origin, StartOrigin::Commit(_) | StartOrigin::Restart(_));
+        if must_begin && !begin.locks.names.is_empty() {
+            Box::pin(api.queue_for_locks(&mut begin)).await?;
+        }
+        let run = api.check_and_begin(begin, &self.start.trace).await?;
+        if run.queued.is_some() && response.waits {
+            // The request repeats a queued run, which may begin at any moment.
+            return Box::pin(self.follow_if(true, &run.gid, response)).await;
+        }
+        Ok(run)
     }
 }

@@ -19,7 +19,7 @@ use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{Origin, Start};
+use super::{Start, StartOrigin};
 use crate::sagas::Definitions;
 
 /// How long the first record of a run may take to reach the log.
@@ -160,7 +160,7 @@ impl Start {
         Ok(Self {
             saga: start.saga.clone(),
             request,
-            origin: Origin::Commit(start.terms.clone()),
+            origin: StartOrigin::Commit(start.terms.clone()),
             trace,
             scope: start.terms.scope.clone(),
             marked_route: start.marked_route.clone(),

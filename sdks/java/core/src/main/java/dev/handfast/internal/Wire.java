@@ -545,6 +545,13 @@ public interface Wire {
     String QUERY = "query";
   }
 
+  interface QueuedRun {
+    String BEHIND = "behind";
+    String LOCKS = "locks";
+    String ON_HOLD = "on_hold";
+    String SINCE_MS = "since_ms";
+  }
+
   interface ReadEvents {
     String AFTER = "after";
     String BACKWARDS = "backwards";
@@ -916,6 +923,7 @@ public interface Wire {
     String LOCKS = "locks";
     String OUTCOME = "outcome";
     String PAST_NO_RETURN = "past_no_return";
+    String QUEUED = "queued";
     String REASON = "reason";
     String RESTART_OF = "restart_of";
     String RESTARTED_AS = "restarted_as";
@@ -934,6 +942,7 @@ public interface Wire {
     String CHANGED_AT_MS = "changed_at_ms";
     String GID = "gid";
     String LABELS = "labels";
+    String QUEUED = "queued";
     String RESOURCES = "resources";
     String RESTARTED = "restarted";
     String SAGA = "saga";

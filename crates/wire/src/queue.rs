@@ -1,0 +1,40 @@
+//! Runs that exist, and wait for their turn to begin.
+
+use serde::{Deserialize, Serialize};
+
+#[cfg(feature = "openapi")]
+use utoipa::ToSchema;
+
+/// Why a run has not begun. It has called nothing, holds no lock, and its deadline does not run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[non_exhaustive]
+pub struct QueuedRun {
+    /// When it was started, in milliseconds since 1970.
+    pub since_ms: u64,
+    /// The locks for which it waits.
+    pub locks: Vec<String>,
+    /// Who holds one of these locks now: the gid of a transaction, or the owner of a lease. Absent
+    /// in lists, and if the caller may not see it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub behind: Option<String>,
+    /// Whether the run may have begun in a lost part of the log, as after a restore. It then waits
+    /// for `:retry` or `:abort`. Absent in lists.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub on_hold: bool,
+}
+
+/// The queued runs of one saga, in all its versions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[non_exhaustive]
+pub struct SagaQueue {
+    /// The name of the saga.
+    pub saga: String,
+    /// How many runs are queued.
+    pub count: u64,
+    /// The gid of the run that has waited longest.
+    pub oldest_gid: String,
+    /// Since when that run waits, and for what.
+    pub oldest: QueuedRun,
+}
