@@ -25,6 +25,7 @@ pub mod lock;
 pub mod loss;
 pub mod projection;
 pub mod proxy;
+mod queues;
 pub mod resource;
 pub mod saga;
 pub mod schema;

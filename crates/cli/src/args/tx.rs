@@ -184,7 +184,8 @@ pub struct Reply {
 /// Selects transactions.
 #[derive(Args)]
 pub struct Filter {
-    /// Only transactions in this state: open, in-doubt, stuck, retrying, or the name of a state.
+    /// Only transactions in this state: open, in-doubt, queued, stuck, retrying, or the name of a
+    /// state.
     #[arg(long)]
     pub state: Option<String>,
     /// Only transactions with a branch at this resource; with --state stuck, only if stuck there.

@@ -29,6 +29,7 @@ pub async fn run(node: Node, output: &Output) -> Result<Exit, Failure> {
     output.data(&shown, |shown| {
         page(&shown.overview, &shown.suspensions, has_rates)
             + "\n"
+            + &super::queues::lines(&shown.queues, shown.overview.at_ms)
             + &queue_table(&shown.workers).unwrap_or_default()
     });
     Ok(if shown.overview.verdict == Verdict::Well { Exit::Ok } else { Exit::No })
@@ -184,7 +185,7 @@ fn counts(overview: &Overview, has_rates: bool) -> String {
     let time = span(overview.at_ms.saturating_sub(since_ms).min(3_600_000));
     let waiting = match waiting {
         0 => String::new(),
-        _ => format!("waiting               {waiting} for a signal, a time or a reply\n"),
+        _ => format!("waiting               {waiting} for a signal, a time, a reply or a lock\n"),
     };
     let applied = (has_rates || overview.counted_since_ms.is_some()).then(|| {
         format!(

@@ -2,6 +2,7 @@
 
 mod order;
 mod pending;
+mod queues;
 mod restart;
 mod service;
 mod site;

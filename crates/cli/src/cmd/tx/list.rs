@@ -104,6 +104,7 @@ fn row(line: &ListedTransaction, now_ms: u64) -> Vec<String> {
     let mark = match (line.stuck, line.restarted) {
         (true, _) => ", STUCK",
         (false, true) => ", restarted",
+        (false, false) if line.queued.is_some() => ", queued",
         (false, false) => "",
     };
     let [stuck_at, last_answer] = stuck(&line.stuck_at);
@@ -114,7 +115,9 @@ fn row(line: &ListedTransaction, now_ms: u64) -> Vec<String> {
         relative(line.changed_at_ms, now_ms),
         line.resources.join(", "),
         line.saga.clone().unwrap_or_default(),
-        waits_for(&line.waiting, now_ms),
+        line.queued
+            .as_ref()
+            .map_or_else(|| waits_for(&line.waiting, now_ms), crate::cmd::queues::awaited),
         stuck_at,
         last_answer,
         details::labels_text(&line.labels),

@@ -20,6 +20,7 @@ use handfast_client::wire::{
 use handfast_saga::kind_word;
 
 use crate::{
+    cmd::queues,
     legacy,
     output::{clean, relative, span, table, utc},
 };
@@ -38,6 +39,7 @@ pub fn page(t: &TransactionView, has_details: bool, now_ms: u64) -> String {
     let stuck = match t.stuck {
         true if t.branches.iter().any(BranchView::is_paused) => ", STUCK (paused)",
         true => ", STUCK",
+        false if t.queued.is_some() => ", queued",
         false => waits,
     };
     let mut text = format!("{}  {}{stuck}\n\n", t.gid, state_word(t.state));
@@ -148,11 +150,24 @@ fn held(t: &TransactionView) -> &'static str {
 fn meaning(t: &TransactionView, now_ms: u64) -> String {
     let decided = t.decided_at_ms.map(|at| format!(" {}", relative(at, now_ms)));
     let decided = decided.unwrap_or_default();
+    if let Some(queued) = &t.queued {
+        if queued.on_hold {
+            return "It may have begun in the lost part of the log. Look at its participants, then \
+                    use `handfast tx retry`; `handfast tx abort` would compensate nothing."
+                .into();
+        }
+        let age = span(now_ms.saturating_sub(queued.since_ms));
+        return format!("Not begun: it has waited {age} for {}.", queues::awaited(queued));
+    }
     match t.state {
         State::Preparing => "Not decided: it waits for votes.".into(),
         State::Running if waits::only_waits(t) => "Not decided: it waits, as planned.".into(),
         State::Running if t.branches.iter().any(BranchView::is_paused) => {
             "Not decided: it is paused until an operator acts.".into()
+        }
+        // The response to a command does not say whether the run is queued.
+        State::Running if !t.branches.is_empty() && waiting(t).count() == t.branches.len() => {
+            "Not decided: none of its branches has begun.".into()
         }
         State::Running => "Not decided: its steps are being done.".into(),
         State::Held => format!("Not decided: {}.", held(t)),

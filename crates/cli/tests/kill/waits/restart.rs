@@ -14,7 +14,7 @@ async fn the_recorded_try_begins_once_with_or_without_a_repeat() {
     let start = (START, json!({ "gid": "order" }), 202);
     for repeat in [None, Some(command), Some(start)] {
         let story = async |site: &mut Site| {
-            abort_order(site, &[]).await?;
+            abort_order(site).await?;
             interrupt_restart(site).await?;
             let payment = json!({ "name": "payment" });
             if let Some((path, body, status)) = &repeat {
@@ -32,10 +32,10 @@ async fn the_recorded_try_begins_once_with_or_without_a_repeat() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_try_that_may_have_been_forgotten_does_not_begin() {
     let story = async |site: &mut Site| {
-        abort_order(site, &["stock"]).await?;
-        // The lock keeps the node from beginning the try in time.
-        let lock = json!({ "ttl_ms": 600_000, "wait_ms": 20_000 });
-        site.post("locks/stock:acquire", &lock, 200).await?;
+        abort_order(site).await?;
+        // After its crash, the node has no room to begin the try in time.
+        site.post(START, &json!({ "gid": "other" }), 202).await?;
+        site.set_for_next_start("waiting_max=1");
         interrupt_restart(site).await?;
         site.post("clock:advance", &json!({ "by_ms": 4 * 86_400_000 }), 200).await?;
         let refusal = site.post(RESTART, &json!({}), 409).await?;
@@ -48,15 +48,11 @@ async fn a_try_that_may_have_been_forgotten_does_not_begin() {
     at_each((&Way::Restart, &[]), &["restart_recorded"], story).await;
 }
 
-async fn abort_order(site: &mut Site, locks: &[&str]) -> Result<()> {
-    let mut saga = json!({ "name": "order", "version": 1, "branches": [
+async fn abort_order(site: &mut Site) -> Result<()> {
+    let saga = json!({ "name": "order", "version": 1, "branches": [
         { "name": "paid", "kind": "wait", "signal": "payment", "within_ms": 1_800_000 },
         { "name": "ship", "resource": "mailer", "kind": "step", "do": "POST /ship" },
     ] });
-    if !locks.is_empty() {
-        saga["locks"] = json!(locks);
-        saga["lock_wait_ms"] = json!(50);
-    }
     same("the saga", site.ask("PUT", "sagas/order", &saga).await?.0, 200)?;
     site.post(START, &json!({ "gid": "order" }), 202).await?;
     site.ask("POST", "transactions/order:abort", &json!({})).await?;

@@ -52,6 +52,10 @@ impl Site {
         self.node.start(order.as_slice()).await
     }
 
+    pub fn set_for_next_start(&mut self, setting: &str) {
+        self.node.arg(["--set", setting]);
+    }
+
     pub fn has_died(&self) -> bool {
         self.has_died
     }
