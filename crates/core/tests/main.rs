@@ -14,6 +14,7 @@ mod orphans;
 mod outages;
 mod peers;
 mod protocol;
+mod queued_runs;
 mod records;
 mod resource_locks;
 mod restarts;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use handfast_core::{
     id::{RequestId, RunId},
-    plan::{Ask, Call, Calls, Joiner, Kind, Patience, Planned, Terms},
+    plan::{Ask, Call, Calls, Joiner, Kind, Patience, Planned, QueueTerms, Terms},
     transaction::{
         AckWhen, Begin, Branch, BranchState, Command, CommitRequest, Decision, Input, NotDone,
         QueuedFor, Record, Timer, Transaction, Tried,
@@ -213,7 +213,7 @@ fn named(words: &[&str]) -> Option<String> {
 /// `begin r1 A@checking B@savings [sql] [hold] [in-order] [applied] [one-phase] [run 1.2]
 /// [as other]`, and `[paxos | three-phase]
 /// [F=0]` for a protocol; see [`spec`] for branches of a plan, which may be `[open] [deadline]
-/// [ask] [pauses] [releases]`.
+/// [ask] [pauses] [releases] [queued]`.
 fn begin(request: RequestId, words: &[&str]) -> Input {
     let has = |word: &str| words.contains(&word);
     let after = |word: &str| words.windows(2).find(|pair| pair[0] == word).map(|pair| pair[1]);
@@ -225,6 +225,11 @@ fn begin(request: RequestId, words: &[&str]) -> Input {
     let ask = has("ask").then(|| Ask { resource: "shop".into(), call: Call::default() }.into());
     let steps = (0..).zip(&branches).filter(|(_, it)| it.planned.kind == Kind::Step);
     let pausing_steps = steps.filter(|_| has("pauses")).map(|(at, _)| at).collect();
+    let deadline_ms = has("deadline").then_some(60_000);
+    let queue = has("queued").then(|| {
+        let locks = vec!["seat".into()];
+        QueueTerms { place: 1, since_ms: 0, locks, deadline_after_ms: deadline_ms }.into()
+    });
     Input::Begin(Begin {
         request,
         run,
@@ -241,12 +246,13 @@ fn begin(request: RequestId, words: &[&str]) -> Input {
             open: has("open"),
             hold: has("hold"),
             timeout_ms: 5000,
-            deadline_ms: has("deadline").then_some(60_000),
+            deadline_ms: deadline_ms.filter(|_| queue.is_none()),
             ask,
             ticket_hash: after("joinable").unwrap_or_default().into(),
             pausing_steps,
             releases_locks_early: has("releases"),
             saga: has("saga").then(|| "order@1".into()),
+            queue,
             ..Terms::default()
         }),
     })

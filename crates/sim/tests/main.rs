@@ -18,6 +18,7 @@ mod mutants;
 mod outages;
 mod page;
 mod published;
+mod queued_runs;
 mod refinement;
 mod restarts;
 mod scans;
