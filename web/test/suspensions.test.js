@@ -53,6 +53,7 @@ it("a step is suspended on its saga's page, and resumed on the overview", async 
   await open("/sagas/pay");
   await button(page, "Suspend step charge of saga pay").click();
   await sees("Deadlines run on");
+  await sees("Undos, reservations and branches that prepare go on");
   assert(await button(page.getByRole("dialog"), "Suspend").isDisabled());
   await confirm(page, "Suspend", "The step charge of saga pay is suspended.");
   await stepRow(page, "charge").getByText("Step suspended").waitFor();
@@ -98,7 +99,7 @@ it("a resource is suspended and resumed in its row", async ({ page, stage, open,
   await store(stage, "sell");
   await open("/");
   await button(page, "Suspend resource stock").click();
-  await sees("Undos wait too");
+  await sees("Undos wait too. Branches that prepare, reservations, commits and rollbacks go on");
   await confirm(page, "Suspend", "The resource stock is suspended.");
   await open("/sagas/sell");
   await stepRow(page, "reserve").getByText("Resource suspended").waitFor();

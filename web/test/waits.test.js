@@ -32,7 +32,7 @@ it("runs that wait are counted, and are no trouble", { role: "read" }, async (ta
   await page.locator(".saga-box", { hasText: "paid" }).getByText("2 waiting").waitFor();
   await open("/");
   await sees("All is well");
-  await page.getByRole("link", { name: "for a signal, a time or a reply" }).click();
+  await page.getByRole("link", { name: "for a signal, a time, a reply or a lock" }).click();
   const row = page.getByRole("row", { name: /first/ });
   await shows(row, /paid waits for the signal payment, times out in 4 h/);
   await row.getByRole("link").click();

@@ -21,7 +21,7 @@ import { openDialog } from "./open";
 import { Plan } from "./Plan";
 import { RescheduleAction } from "./Reschedule";
 import { RestartAction } from "./Restart";
-import { canEndWait, WaitAction } from "./WaitActions";
+import { canEndWait, canSignalEarly, WaitAction } from "./WaitActions";
 import { LABELS, mannerOf, MEANINGS, warningsOf } from "./wording";
 
 const TAKEN: Record<RepairVerb, string> = {
@@ -196,7 +196,10 @@ export function TransactionActions(props: Props) {
     (verb) => canOperate || (canWrite && ["commit", "abort"].includes(verb)),
   );
   const waits = (transaction.branches ?? []).filter(
-    (one) => canWrite && (name ?? one.name) === one.name && canEndWait(one),
+    (one) =>
+      canWrite &&
+      (name ?? one.name) === one.name &&
+      (canEndWait(one) || canSignalEarly(transaction, one)),
   );
   const timed = (transaction.branches ?? []).filter(
     (one) => canOperate && (name ?? one.name) === one.name && one.waiting,

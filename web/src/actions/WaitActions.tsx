@@ -11,7 +11,7 @@ import {
   type Transaction,
   useCan,
 } from "../api";
-import { signalsOf } from "../api/calls";
+import { signalsOf, was } from "../api/calls";
 import { parseExact } from "../api/json";
 import { Button, Code, Field, Notice } from "../ui";
 import { type Action, messageOf, waitingFor } from "./action";
@@ -45,7 +45,7 @@ function signalled({ status, branch, differs }: Receipt) {
 
 function signalSteps(
   gid: string,
-  { name: branch, signals, accept }: BranchView,
+  { name: branch, signals, accept, waiting }: BranchView,
   name: string | undefined,
   text: string,
 ): Pick<Action, "preview" | "run" | "command"> {
@@ -59,8 +59,9 @@ function signalSteps(
   const body = (
     <>
       <p>
-        The wait {branch} ends, with {signals && "the signal's name and "}the data as its output.
-        The run goes on.
+        {waiting ? "The wait" : "The signal is kept. When its turn comes, the wait"} {branch} ends,
+        with {signals && "the signal's name and "}the data as its output.{" "}
+        {waiting ? "The run goes on." : "The run keeps its place in the queue."}
       </p>
       {accept && (
         <p>
@@ -132,7 +133,11 @@ function cancelling({ transaction: { gid }, branch: { name }, onDone }: Props): 
 export const canEndWait = ({ waiting, kind }: BranchView): boolean =>
   waiting?.for === "signal" || (waiting?.for === "time" && kind === "deliver");
 
-/** The button for a branch of which `canEndWait` holds. */
+/** Whether this is a wait of a queued run, for which the node has not kept a signal yet. */
+export const canSignalEarly = (transaction: Transaction, branch: BranchView): boolean =>
+  !!transaction.queued && signalsOf(branch).length > 0 && !was(transaction, branch, "signal");
+
+/** The button for a branch of which `canEndWait` or `canSignalEarly` holds. */
 export function WaitAction({ small, ...props }: Props & { small: boolean }) {
   if (!useCan("write")) return null;
   const { kind, name } = props.branch;

@@ -79,6 +79,7 @@ const VERBS_OF_STATE: Record<string, Verb[]> = {
   mixed: ["rerun", "resolve"],
   held: ["commit", "abort"],
   preparing: ["abort"],
+  queued: ["abort"],
   running: ["retry", "abort"],
   open: ["retry", "abort"],
   "in-doubt": ["retry"],

@@ -53,8 +53,8 @@ function suspendAction(target: SuspensionTarget): Action {
           </p>
           <p>
             {target.saga === undefined
-              ? "Undos wait too. Branches that prepare, commits, rollbacks, confirms and cancels go on."
-              : "This applies to all versions of the saga. Undos and branches that prepare go on."}
+              ? "Undos wait too. Branches that prepare, reservations, commits and rollbacks go on."
+              : "This applies to all versions of the saga. Undos, reservations and branches that prepare go on."}
           </p>
         </>
       );

@@ -41,6 +41,7 @@ export interface Look {
 const LOOKS = new Map<string, [string, Tone, IconName, string?]>([
   ["preparing", ["Preparing", "info", "clock", "It waits for votes. Nothing is decided."]],
   ["running", ["Running", "info", "clock"]],
+  ["queued", ["Queued", "info", "ring", "It has not begun, and waits for its locks."]],
   ["held", ["Held", "voted", "pause", "All voted yes. Nothing is decided."]],
   ["deciding", ["Deciding", "info", "half", "The outcome is not known yet."]],
   ["committing", ["Committing", "decided", "arrow", "Decided to commit. Not applied everywhere."]],
@@ -82,6 +83,11 @@ const LOOKS = new Map<string, [string, Tone, IconName, string?]>([
 export function lookOf(state: string): Look {
   const [word, tone, icon, meaning] = LOOKS.get(state) ?? [state, "neutral", "ring"];
   return { word, tone, icon, meaning };
+}
+
+/** The state to show for a transaction. The API reports a queued run as `running`. */
+export function shownState({ state, queued }: { state: string; queued?: object }): string {
+  return queued ? "queued" : state;
 }
 
 /** A state of the API as shape and word. `label` replaces the word. */

@@ -50,7 +50,7 @@ export function Stages({ overview }: { overview: Overview }) {
             <span class="muted small">now</span>
           </span>
           <a class="small" href={href("transactions", undefined, { waiting: "true" })}>
-            for a signal, a time or a reply
+            for a signal, a time, a reply or a lock
           </a>
         </li>
       )}

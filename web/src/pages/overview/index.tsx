@@ -7,6 +7,7 @@ import { Charts } from "./Charts";
 import { Concerns } from "./Concerns";
 import { useOverview } from "./history";
 import { Nodes } from "./Nodes";
+import { QueuedRuns } from "./QueuedRuns";
 import { Resources } from "./Resources";
 import { Stages } from "./Stages";
 import { Subscriptions } from "./Subscriptions";
@@ -31,6 +32,7 @@ export function OverviewPage() {
             <Suspensions all={overview.suspensions ?? []} />
             <Concerns overview={overview} onDone={live.refresh} />
             <Stages overview={overview} />
+            <QueuedRuns all={overview.queues ?? []} />
             <Resources resources={overview.resources} suspensions={overview.suspensions ?? []} />
             {overview.workers && <Queues all={overview.workers} />}
             {overview.subscriptions && <Subscriptions all={overview.subscriptions} />}

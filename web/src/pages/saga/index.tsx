@@ -14,6 +14,7 @@ import { Card, Loaded, PageHeader, Segments } from "../../ui";
 import { Suspensions } from "../overview/Suspensions";
 import { Definition } from "./Definition";
 import { deletion } from "./deletion";
+import { Queue } from "./Queue";
 import { Runs } from "./Runs";
 import "./saga.css";
 import { Start } from "./Start";
@@ -115,6 +116,7 @@ function OneSaga({ name }: { name: string }) {
       <Suspensions all={suspensions?.filter(concernsSaga) ?? []} />
       {definition && tab === "runs" && (
         <>
+          <Queue saga={name} />
           <Runs definition={definition} live={runs} />
           <StepCalls
             definition={definition}

@@ -9,6 +9,7 @@ import { type Mark, MARKS, toneClass } from "./Mark";
 type Stage = [mark: Mark, text: ComponentChildren];
 
 function votes(tx: Transaction): Stage {
+  if (tx.queued) return ["idle", "None yet"];
   const asked = branchesOf(tx).filter((one) => one.kind !== "deliver" && !one.skipped);
   // A refusal that the run has gone on from is no vote.
   const voters = asked.filter((one) => !one.refusal);

@@ -2,7 +2,8 @@
 
 import type { AbortReason, BranchView, Transaction } from "../../api";
 import { href } from "../../router";
-import { Code, Icon, lookOf } from "../../ui";
+import { Code, Icon, lookOf, shownState, Time } from "../../ui";
+import { AwaitedLocks } from "../locks/AwaitedLocks";
 import { runsOf } from "./attempts";
 import { Countdown } from "./Countdown";
 import {
@@ -116,12 +117,18 @@ function troublesOf(tx: Transaction): [BranchView, ...BranchView[]][] {
 function Why({ tx }: { tx: Transaction }) {
   const troubles = troublesOf(tx);
   const asked = tx.asking?.last_answer;
-  if (!tx.reason && !asked && troubles.length === 0) return null;
+  if (!tx.queued && !tx.reason && !asked && troubles.length === 0) return null;
   const others = troubles.slice(TROUBLES_MAX).flat();
   return (
     <div>
       <dt>Why</dt>
       <dd>
+        {tx.queued && (
+          <p>
+            It was queued <Time ms={tx.queued.since_ms} />, and waits for{" "}
+            <AwaitedLocks queued={tx.queued} />.
+          </p>
+        )}
         {troubles.slice(0, TROUBLES_MAX).map((branches) => (
           <Trouble key={branches[0].name} tx={tx} branches={branches} />
         ))}
@@ -188,7 +195,7 @@ function Warnings({ tx }: { tx: Transaction }) {
 export function Summary({ tx }: { tx: Transaction }) {
   const [headline, detail] = verdictOf(tx);
   const isLeft = tx.state === "aborted" && branchesOf(tx).some((one) => stays(tx, one));
-  const look = lookOf(tx.stuck || isLeft ? "stuck" : tx.state);
+  const look = lookOf(tx.stuck || isLeft ? "stuck" : shownState(tx));
   return (
     <section class={`card tx-summary tone-${isLeft ? "warn" : look.tone}`} aria-label="Summary">
       <div class="tx-verdict">

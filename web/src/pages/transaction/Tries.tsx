@@ -3,7 +3,7 @@
 import { RestartAction } from "../../actions";
 import { path, type Transaction, useLive } from "../../api";
 import { href } from "../../router";
-import { StateBadge } from "../../ui";
+import { shownState, StateBadge } from "../../ui";
 
 function Link({ gid }: { gid: string }) {
   return (
@@ -18,7 +18,7 @@ function NextTry({ tx, gid }: { tx: Transaction; gid: string }) {
   return (
     <>
       <p>
-        Restarted as <Link gid={gid} /> {data && <StateBadge state={data.state} />}
+        Restarted as <Link gid={gid} /> {data && <StateBadge state={shownState(data)} />}
         {data?.restarted_as && (
           <>
             {" "}

@@ -12,6 +12,7 @@ import {
   Labels,
   Loaded,
   PageHeader,
+  shownState,
   StateBadge,
   timestamp,
 } from "../../ui";
@@ -41,7 +42,7 @@ function About({ tx }: { tx: Transaction }) {
             "Protocol",
             decidesWithShards(tx) && `${tx.decide}: its shards may decide without the node`,
           ],
-          ["Begun", begun && timestamp(begun.at_ms)],
+          [tx.queued ? "Queued" : "Begun", begun && timestamp(begun.at_ms)],
           ["Decided", tx.decided_at_ms && timestamp(tx.decided_at_ms)],
           ["Command", <CommandLine words={["tx", "show", tx.gid]} />],
         ]}
@@ -90,7 +91,7 @@ export function TransactionPage({ gid }: { gid: string }) {
         badges={
           data && (
             <>
-              <StateBadge state={data.state} />
+              <StateBadge state={shownState(data)} />
               {data.stuck && <StateBadge state="stuck" />}
               <Labels labels={data.labels} />
             </>

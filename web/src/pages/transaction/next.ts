@@ -157,6 +157,13 @@ const BRANCH_LINES_MAX = 4;
 
 export function nextOf(tx: Transaction): Next[] {
   if (isOver(tx)) return [];
+  if (tx.queued && !tx.stuck) {
+    const free = tx.queued.locks.length === 1 ? "its lock is free" : "all its locks are free";
+    return [
+      { text: `It begins when its turn has come and ${free}` },
+      { text: "Its deadline does not run until then" },
+    ];
+  }
   const lines = ofBranches(tx);
   if (lines.length > BRANCH_LINES_MAX) {
     lines.splice(BRANCH_LINES_MAX - 1, Infinity, { text: "Other branches wait too; see below" });

@@ -84,6 +84,14 @@ function aborted(tx: Transaction): Verdict {
 }
 
 export function verdictOf(tx: Transaction): Verdict {
+  if (tx.queued?.on_hold) {
+    return [
+      "It may have begun in the lost part of the log.",
+      "Look at its participants, then use `handfast tx retry`. An abort would compensate nothing.",
+    ];
+  }
+  if (tx.queued)
+    return ["It has not begun.", "It is queued, has called nothing and holds no lock."];
   switch (tx.state) {
     case "preparing":
       return [UNDECIDED, "It waits for votes, and can still be aborted."];

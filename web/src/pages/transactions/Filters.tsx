@@ -33,9 +33,8 @@ const GROUPS = [
   { value: "stuck", label: "Stuck" },
 ];
 
-const STATES = "running preparing held deciding committing aborting committed aborted mixed".split(
-  " ",
-);
+const STATES =
+  "queued running preparing held deciding committing aborting committed aborted mixed".split(" ");
 
 /** A cursor belongs to the filter that it came from. */
 const change = (filter: Query): void => setQuery({ ...filter, after: undefined });

@@ -14,10 +14,12 @@ import {
   PageHeader,
   Pager,
   plural,
+  shownState,
   StateBadge,
   Table,
   Time,
 } from "../../ui";
+import { AwaitedLocks } from "../locks/AwaitedLocks";
 import { bareAnswer, callName, named } from "../transaction/facts";
 import { Sentence } from "../transaction/Sentence";
 import { awaited } from "../transaction/waits";
@@ -31,7 +33,7 @@ const addressOf = (line: TransactionLine): string => href("transactions", line.g
 function State({ line }: { line: TransactionLine }) {
   return (
     <span class="txs-state">
-      <StateBadge state={line.state} />
+      <StateBadge state={shownState(line)} />
       {line.stuck && <StateBadge state="stuck" />}
       {!line.stuck && line.steps?.[0]?.failure && (
         <Badge tone="warn" icon="warning">
@@ -115,6 +117,16 @@ function Where({ line }: { line: TransactionLine }) {
         answer={failure.message}
         others={otherFailures.length}
       />
+    );
+  }
+  if (line.queued) {
+    return (
+      <div class="txs-queued">
+        Waits for <AwaitedLocks queued={line.queued} />
+        <span class="muted">
+          , queued <Time ms={line.queued.since_ms} />
+        </span>
+      </div>
     );
   }
   if (line.waiting?.length) return <Waits waiting={line.waiting} />;
