@@ -256,6 +256,25 @@ def test_one_of_the_customers_who_race_for_a_seat_pays(stage):
     check_books(stage)
 
 
+def test_a_booking_is_cancelled_while_another_run_holds_its_seat(stage):
+    holder, cancelled = Request("A11"), Request("A11", "withdrawn", "cat")
+    gid = f"booking-{cancelled.id}"
+    with stage.blocked_at("tickets", lambda: stage.book(holder)):
+        stage.book(cancelled)
+        assert until(lambda: stage.run(cancelled).get("queued"))["behind"] == f"booking-{holder.id}"
+        listed = stage.command("tx", "ls", "--state", "queued", "--label", "customer=cat")
+        assert gid in listed
+
+        stage.command("tx", "abort", gid, "--reason", "she has called")
+        assert stage.outcome(cancelled) == stage.run(cancelled)["reason"]["code"]
+        assert stage.get("application", f"/bookings/{holder.id}").json()["status"] == "pending"
+        # The seat stays unsold, so that only the cancellation can keep the card from a charge.
+        stage.command("tx", "abort", f"booking-{holder.id}", "--reason", "he has called too")
+    assert stage.outcome(holder) != "confirmed"
+    check_books(stage)
+    assert stage.charges("withdrawn") == []
+
+
 def test_a_declined_card_leaves_the_seat_free(stage):
     declined, second = Request("A4", "declined"), Request("A4")
     stage.book(declined)

@@ -91,6 +91,8 @@ func (o outcome) result() (Result, error) {
 		return Result{GID: o.gid}, o.pause()
 	case o.view != nil && len(o.view.Waiting) > 0:
 		why = "it waits at `" + o.view.Waiting[0].Branch + "`"
+	case o.view != nil && o.view.Queued != nil:
+		why = "it is queued for `" + strings.Join(o.view.Queued.Locks, "`, `") + "`"
 	case o.view != nil:
 		why = "it is not decided yet, but " + o.view.State
 		for _, branch := range o.view.Branches {

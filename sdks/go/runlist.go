@@ -23,7 +23,7 @@ func (l *Labels) isEmpty() bool { return l == nil || len(*l) == 0 }
 type RunFilter struct {
 	// Saga is "order" for all versions, or "order@3" for one.
 	Saga string
-	// State is the name of a state, or "open", "in-doubt", "stuck" or "retrying".
+	// State is the name of a state, or "open", "in-doubt", "queued", "stuck" or "retrying".
 	State string
 	// Prefix is the start of the gid.
 	Prefix   string
@@ -45,6 +45,16 @@ type RunSummary struct {
 	Stuck, Restarted bool
 	// Steps has up to four branches that an open run is at, the failing ones first.
 	Steps []CurrentStep
+	// Queued is nil unless the run waits for its locks. Its State is "running" then.
+	Queued *QueuedRun
+}
+
+// QueuedRun says why a run has not begun. It has called nothing, and holds no lock.
+type QueuedRun struct {
+	// Since is when it was started.
+	Since time.Time
+	// Locks are those for which it waits.
+	Locks []string
 }
 
 // CurrentStep is a branch that is being called, waits, or is stuck.
@@ -123,6 +133,9 @@ func summaryOf(line wire.TransactionLine) RunSummary {
 	run := RunSummary{
 		GID: line.GID, State: line.State, Saga: line.Saga, Labels: line.Labels,
 		ChangedAt: time.UnixMilli(line.ChangedAt), Stuck: line.Stuck, Restarted: line.Restarted,
+	}
+	if queued := line.Queued; queued != nil {
+		run.Queued = &QueuedRun{Since: time.UnixMilli(queued.Since), Locks: queued.Locks}
 	}
 	for _, step := range line.Steps {
 		current := CurrentStep{Branch: step.Branch, Verb: step.Verb}

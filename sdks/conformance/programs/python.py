@@ -81,6 +81,11 @@ async def cancel(hf: Any, command: Json) -> Json:
     return dict(await done(hf.cancel(command["gid"], command["branch"])))
 
 
+async def cancel_run(hf: Any, command: Json) -> Json:
+    await done((await done(hf.get_run(command["gid"]))).cancel())
+    return {"cancelled": True}
+
+
 async def cancel_block() -> None:
     if not IS_ASYNC:
         raise OwnError
@@ -401,7 +406,7 @@ async def delete_flow(hf: Any, command: Json) -> Json:
 CANCEL_SCOPES: list[Any] = []
 JOBS: dict[str, str] = {}
 OPS = [submit, saga, session, outbox, lock, append, follow, consume, project, serve]
-OPS += [start, wait, signal, cancel, snapshot, cut]
+OPS += [start, wait, signal, cancel, cancel_run, snapshot, cut]
 OPS += [apply_flow, flows, flow, flow_runs, flow_run, delete_flow]
 OPS += [*python_sagas.OPS, *python_history.OPS]
 

@@ -41,6 +41,11 @@ export function cancel(hf: Handfast, { gid = "", branch }: Command): Promise<obj
   return hf.cancel(gid, branch);
 }
 
+export async function cancel_run(hf: Handfast, { gid = "", name = "" }: Command): Promise<object> {
+  await hf.getRun(name, gid).cancel();
+  return { cancelled: true };
+}
+
 export async function session(hf: Handfast, command: Command): Promise<object> {
   let gid: string | undefined;
   let [actions, runs] = [new Actions(), 0];

@@ -66,6 +66,7 @@ var operations = map[string]func(*command, context.Context, *handfast.Client) (a
 	"wait":            (*command).wait,
 	"signal":          (*command).signal,
 	"cancel":          (*command).cancel,
+	"cancel_run":      (*command).cancelRun,
 	"session":         (*command).session,
 	"outbox":          (*command).outbox,
 	"lock":            (*command).lock,

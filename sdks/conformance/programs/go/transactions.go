@@ -102,6 +102,10 @@ func (c *command) cancel(ctx context.Context, hf *handfast.Client) (any, error) 
 	return hf.CancelDelivery(ctx, c.GID, c.Branch)
 }
 
+func (c *command) cancelRun(ctx context.Context, hf *handfast.Client) (any, error) {
+	return object{"cancelled": true}, hf.Cancel(ctx, c.GID, "")
+}
+
 func (c *command) session(ctx context.Context, hf *handfast.Client) (any, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

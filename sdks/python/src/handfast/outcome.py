@@ -207,6 +207,9 @@ def committed(link: Link, seen: wire.Transaction) -> Committed:
     why = "it was not decided when the node last answered"
     if waiting := seen.get("waiting"):
         why = f"it waits at `{waiting[0]['branch']}`: use `start` or `start_saga`, and `wait` later"
+    elif queued := seen.get("queued"):
+        locks = "`, `".join(queued["locks"])
+        why = f"it is queued for `{locks}`: use `wait` for its outcome"
     raise unknown(link, seen["gid"], why, seen)
 
 

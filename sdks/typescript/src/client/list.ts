@@ -9,7 +9,7 @@ import type * as wire from "../wire.js";
 export interface RunFilter {
   /** A saga's name, or one version of it, such as `order@2`. */
   saga?: string;
-  /** A state such as `aborted`, or a group of states such as `open` or `stuck`. */
+  /** A state such as `aborted`, or a group of states such as `open`, `queued` or `stuck`. */
   state?: string;
   /** The start of the gid. */
   prefix?: string;

@@ -74,6 +74,7 @@ function outcomeIn(transport: Transport, transaction: wire.Transaction): Outcome
   if (paused) return new PausedError(transaction, paused, transport.addresses.base() + pathOf(gid));
   const at = transaction.waiting?.[0]?.branch;
   let why = at ? `it waits at \`${at}\`` : `it is not decided yet, but ${state}`;
+  if (transaction.queued) why = `it is queued for \`${transaction.queued.locks.join("`, `")}\``;
   const failing = transaction.branches?.find((one) => one.state === "working" && one.last_answer);
   if (failing) why += `; the last answer of \`${failing.name}\`: ${failing.last_answer}`;
   return unknown(transport, gid, why, { transaction });

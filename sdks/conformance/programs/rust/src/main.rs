@@ -63,7 +63,9 @@ async fn run(
     match command.op.as_str() {
         "submit" => transactions::submit(&hf, &command).await,
         "saga" => transactions::saga(&hf, &command).await,
-        "start" | "wait" | "signal" | "cancel" => transactions::waiting(&hf, &command).await,
+        "start" | "wait" | "signal" | "cancel" | "cancel_run" => {
+            transactions::waiting(&hf, &command).await
+        }
         "session" => blocks::session(&hf, pools, &command).await,
         "outbox" => transactions::outbox(&hf, pools, &command).await,
         "snapshot" => Ok(isolation::snapshot(&hf, &command).await?.to_string()),

@@ -52,6 +52,10 @@ pub async fn waiting(hf: &Handfast, command: &Command) -> Result<String> {
         }
         "wait" => told(&hf.wait(gid, Duration::from_millis(command.wait_ms)).await?),
         "signal" => Ok(json!(hf.signal(gid, &command.name, &command.data).await?).to_string()),
+        "cancel_run" => {
+            let _outcome = hf.abort(gid, "cancelled").await?;
+            Ok(json!({ "cancelled": true }).to_string())
+        }
         _ => Ok(json!(hf.cancel(gid, &command.branch).await?).to_string()),
     }
 }

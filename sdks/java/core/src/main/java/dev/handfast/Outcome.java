@@ -147,6 +147,10 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
           "it waits at `"
               + view.objects(Wire.Transaction.WAITING).get(0).text(Wire.Waiting.BRANCH)
               + "`");
+    } else if (view != null && view.object(Wire.Transaction.QUEUED) != null) {
+      var locks = view.object(Wire.Transaction.QUEUED).texts(Wire.QueuedRun.LOCKS);
+      return new UnknownOutcomeException(
+          gid, "it is queued for `" + String.join("`, `", locks) + "`");
     }
     return new UnknownOutcomeException(
         gid,

@@ -30,7 +30,10 @@ public final class RunFilter extends Fields {
     return new RunFilter(plus(Wire.ListFilter.SAGA, saga));
   }
 
-  /** The name of a state, or {@code open}, {@code in-doubt}, {@code stuck} or {@code retrying}. */
+  /**
+   * The name of a state, or {@code open}, {@code in-doubt}, {@code queued}, {@code stuck} or {@code
+   * retrying}.
+   */
   public RunFilter state(String state) {
     return new RunFilter(plus(Wire.ListFilter.STATE, state));
   }

@@ -63,6 +63,11 @@ public final class RunSummary {
     return line.objects(Wire.TransactionLine.STEPS).stream().map(Step::new).toList();
   }
 
+  /** It is empty unless the run waits for its locks. Its state is {@code running} then. */
+  public Optional<Queued> queued() {
+    return Optional.ofNullable(line.object(Wire.TransactionLine.QUEUED)).map(Queued::new);
+  }
+
   @Override
   public String toString() {
     return "transaction " + gid() + " (" + state() + ")";
@@ -70,6 +75,25 @@ public final class RunSummary {
 
   private static Optional<String> nonEmpty(String text) {
     return text.isEmpty() ? Optional.empty() : Optional.of(text);
+  }
+
+  /** Why a run has not begun. It has called nothing, and holds no lock. */
+  public static final class Queued {
+    private final JsonObject queued;
+
+    private Queued(JsonObject queued) {
+      this.queued = queued;
+    }
+
+    /** When it was started. */
+    public Instant since() {
+      return Instant.ofEpochMilli(queued.number(Wire.QueuedRun.SINCE_MS));
+    }
+
+    /** The locks for which it waits. */
+    public List<String> locks() {
+      return queued.texts(Wire.QueuedRun.LOCKS);
+    }
   }
 
   /** A branch that is being called, waits, or is stuck. */

@@ -38,6 +38,7 @@ public final class Main {
         case "wait" -> Runs.await(command);
         case "signal" -> Runs.signal(command);
         case "cancel" -> Runs.cancel(command);
+        case "cancel_run" -> Runs.cancelRun(command);
         case "session" -> new SessionCommand(command).run();
         case "serve" -> Server.serve(command);
         case "append" -> EventCommands.append(command);

@@ -69,6 +69,11 @@ final class Runs {
     return shown(command.client().cancelDelivery(fields.text("gid"), fields.text("branch")));
   }
 
+  static Object cancelRun(Command command) {
+    command.client().cancel(command.fields().text("gid"), "cancelled");
+    return Map.of("cancelled", true);
+  }
+
   private static Object shown(Receipt receipt) {
     return Map.of(
         "gid",
