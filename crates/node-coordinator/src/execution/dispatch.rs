@@ -15,7 +15,7 @@ use std::{
 use handfast_core::{
     id::{RequestId, RunId},
     plan::{CallContext, Verb},
-    transaction::{Answer, Decision, Effect, Index, Input, Item, Known, Timer, Transaction},
+    transaction::{Answer, Decision, Effect, Index, Input, Item, Known, Transaction},
     vote::{Ack, Proof},
 };
 use handfast_log::Position;
@@ -127,14 +127,7 @@ impl Turn<'_> {
     fn dispatch(&mut self, gid: Arc<str>, effect: Effect) {
         match effect {
             Effect::Reply { request, answer } => self.reply(gid, request, answer),
-            Effect::Arm { timer, after_ms } => {
-                if let Timer::Retry(_, branch) = timer
-                    && self.known(&gid).is_some_and(|known| known.has_left_order(branch))
-                {
-                    self.settle_queues(&gid);
-                }
-                self.arm_after(gid, timer, after_ms);
-            }
+            Effect::Arm { timer, after_ms } => self.arm_after(gid, timer, after_ms),
             Effect::ArmAt { timer, at_ms } => self.arm_at(gid, timer, at_ms),
             Effect::Again { run, next } => {
                 let machine = self.partition.machine(&gid);

@@ -13,6 +13,12 @@ use crate::runs::ResourceIndex;
 
 impl Turn<'_> {
     pub(super) fn arm_after(&mut self, gid: Arc<str>, timer: Timer, after_ms: u64) {
+        if let Timer::Retry(_, branch) = timer
+            && self.known(&gid).is_some_and(|known| known.has_left_order(branch))
+        {
+            // No other effect tells that a delivery has become stuck.
+            self.settle_queues(&gid);
+        }
         self.warn_if_stuck(&gid, timer);
         let awaited = self.awaited(&gid, timer);
         if self.defer_if_held(&gid, timer, || self.execution.runs.now_ms().saturating_add(after_ms))
