@@ -27,7 +27,7 @@ const RELEASE: &str = "0c9c1e41";
 enum Part {
     /// The public names and signatures of the Rust crates and the SDKs.
     Names,
-    /// The release's conformance programs, tests and shops.
+    /// The release's conformance programs, tests and bookings.
     Programs,
 }
 

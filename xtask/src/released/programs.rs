@@ -1,4 +1,4 @@
-//! Runs the release's programs: its SDKs against today's node, and its tests and shops against
+//! Runs the release's programs: its SDKs against today's node, and its tests and bookings against
 //! today's SDKs and node.
 
 use std::{
@@ -33,10 +33,10 @@ const LANGUAGES: &str = "python,python-asyncio,typescript,go,java";
 const SUITES: [(Checkout, &str); 10] = [
     (Checkout::ReleasedSdks, CONFORMANCE),
     (Checkout::ReleasedTests, CONFORMANCE),
-    (Checkout::ReleasedTests, "examples/shop/java/start"),
-    (Checkout::ReleasedTests, "examples/shop/python/start"),
-    (Checkout::ReleasedTests, "examples/shop/typescript/start"),
-    (Checkout::ReleasedTests, "examples/shop/go/start"),
+    (Checkout::ReleasedTests, "examples/booking/java/start"),
+    (Checkout::ReleasedTests, "examples/booking/python/start"),
+    (Checkout::ReleasedTests, "examples/booking/typescript/start"),
+    (Checkout::ReleasedTests, "examples/booking/go/start"),
     (Checkout::ReleasedTests, "sdks/python/check"),
     (Checkout::ReleasedTests, "sdks/typescript/check"),
     (Checkout::ReleasedTests, "sdks/go/check"),
@@ -119,7 +119,7 @@ fn all_checks(target: &Path) -> Result<Vec<Check>> {
         roots.insert(checkout.name(), checkout.write(target)?);
     }
     for (checkout, path) in SUITES {
-        let script = Script::find_released(path);
+        let script = Script::find(path);
         let script = script.ok_or(format!("`{path}` is not a suite"))?;
         let script = script.below(&roots[checkout.name()]);
         for file in script.test_files()? {

@@ -46,14 +46,6 @@ pub static SCRIPTS: [Script; 13] = [
     Script::new("sdks/go/check", "", "go.mod", &["go"]),
 ];
 
-/// The scripts that only the last release has, which `cargo xtask released` takes from Git.
-static ONLY_RELEASED: [Script; 4] = [
-    Script::new("examples/shop/java/start", "../python", "test_*.py", &["python3", "mvn"]),
-    Script::new("examples/shop/python/start", "", "test_*.py", &["python3"]),
-    Script::new("examples/shop/typescript/start", "test", "*.test.ts", &["npm"]),
-    Script::new("examples/shop/go/start", "../python", "test_*.py", &["python3", "go"]),
-];
-
 impl Script {
     const fn new(
         path: &'static str,
@@ -67,11 +59,6 @@ impl Script {
     /// The script that is this suite.
     pub fn find(suite: &str) -> Option<&'static Self> {
         SCRIPTS.iter().find(|script| script.path == suite)
-    }
-
-    /// The script that is this suite in the last release.
-    pub fn find_released(suite: &str) -> Option<&'static Self> {
-        SCRIPTS.iter().chain(&ONLY_RELEASED).find(|script| script.path == suite)
     }
 
     /// Fails if a program that it needs is missing.
