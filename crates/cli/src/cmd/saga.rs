@@ -109,12 +109,17 @@ pub(super) fn save(file: &Path, svg: &str, output: &Output) -> Result<(), Failur
 
 async fn apply(hf: &Handfast, file: &Path, output: &Output) -> Result<Exit, Failure> {
     let definition: Definition = file::parsed(file)?;
-    // The node reports only the first error. But it is asked first, because it accepts a version
-    // that it has stored already, even if no run of it could start today.
-    let saga = hf.sagas().store(&definition).await.map_err(|error| {
-        let errors = lint::errors(&definition, now_ms());
-        if errors.is_empty() { error.into() } else { cannot_run(&errors) }
-    })?;
+    // The node reports only the first error.
+    let errors = lint::errors(&definition, now_ms());
+    if !errors.is_empty() && !handfast_saga::definition::validate(&definition).is_empty() {
+        return Err(cannot_run(&errors));
+    }
+    // A version that is well formed may be stored already, even if no run of it could start today.
+    let saga = hf
+        .sagas()
+        .store(&definition)
+        .await
+        .map_err(|error| if errors.is_empty() { error.into() } else { cannot_run(&errors) })?;
     output.data(&saga, page::applied);
     Ok(Exit::Ok)
 }
