@@ -129,6 +129,7 @@ impl Execution {
         self.lanes.iter().for_each(|lanes| lanes.dropped(blocks));
         self.drop_sleepers(blocks);
         self.drop_throttled(blocks);
+        self.drop_borrowed_slots();
         let Some(moving) = &self.moving else { return };
         let mut state = moving.state.lock();
         let now = Instant::now();

@@ -129,6 +129,10 @@ impl Limiter {
         })
     }
 
+    pub(crate) fn drop_borrowed(&self) {
+        self.update(|state| state.borrowed = 0);
+    }
+
     pub(crate) fn add_borrowed(&self, slots: u32) {
         self.state.lock().borrowed += slots;
         self.changed.notify_waiters();

@@ -26,6 +26,8 @@ pub(crate) struct BorrowSlots {
     pub(super) epoch: u32,
     /// Rises with each report of the share.
     pub(super) number: u64,
+    /// The version of the map of shares, which changes with each move of a block.
+    pub(super) map_version: u64,
     /// The blocks whose running calls are all counted in `steps`.
     pub(super) blocks: Blocks,
     pub(super) steps: Vec<(SagaStep, SlotUse)>,
@@ -62,8 +64,11 @@ impl Execution {
                 continue;
             };
             let is_waiting = report.steps.iter().any(|(_, slots)| slots.wanted > 0);
+            let blocks = report.blocks;
             let lent = timeout(RESPONSE_WITHIN, borrower.members.call(To::Owner, report)).await;
-            for (step, slots) in lent.ok().and_then(Result::ok).unwrap_or_default() {
+            let has_them_still = blocks.without(borrower.members.holding.blocks()).is_empty();
+            let lent = lent.ok().and_then(Result::ok).filter(|_| has_them_still);
+            for (step, slots) in lent.unwrap_or_default() {
                 let limiter = self.throttles.limiters.lock().get(&step).cloned();
                 limiter.inspect(|limiter| limiter.add_borrowed(slots));
             }
@@ -72,15 +77,22 @@ impl Execution {
         }
     }
 
+    /// Called when blocks leave. A new owner does not wait for the report of a share without
+    /// blocks, and so would not know of its unused slots.
+    pub(in crate::execution) fn drop_borrowed_slots(&self) {
+        self.throttles.limiters.lock().values().for_each(|limiter| limiter.drop_borrowed());
+    }
+
     /// `None` if no step has a `concurrency`.
     fn report_slots(&self, members: &Members, number: u64) -> Option<BorrowSlots> {
         let epoch = self.role.ownership().epoch()?.number;
+        let map_version = members.spread.map().version;
         // A block that comes or goes meanwhile may be counted only in part.
         let before = members.holding.blocks();
         let limiters = self.throttles.limiters.lock();
         let steps = limiters.iter().filter_map(|(step, it)| Some((step.clone(), it.slot_use()?)));
         let steps = Vec::from_iter(steps);
         let blocks = before.without(Blocks::ALL.without(members.holding.blocks()));
-        (!steps.is_empty()).then_some(BorrowSlots { epoch, number, blocks, steps })
+        (!steps.is_empty()).then_some(BorrowSlots { epoch, number, map_version, blocks, steps })
     }
 }

@@ -25,6 +25,7 @@ pub(super) struct Lender {
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 struct ShareReport {
     number: u64,
+    map_version: u64,
     at_ms: u64,
     blocks: Blocks,
     steps: BTreeMap<SagaStep, Loan>,
@@ -47,7 +48,7 @@ impl Lender {
         has_ended: impl Fn(u32) -> bool,
         now_ms: u64,
     ) -> Vec<(SagaStep, u32)> {
-        let BorrowSlots { epoch, number, blocks, steps } = report;
+        let BorrowSlots { epoch, number, map_version, blocks, steps } = report;
         let known = self.shares.entry(epoch).or_default();
         // The share has given up waiting for this response, and has reported again.
         if number <= known.number {
@@ -57,11 +58,18 @@ impl Lender {
             let times_passed = known.steps.get(step).map_or(0, |loan| loan.times_passed);
             (step.clone(), Loan { slots: *slots, times_passed })
         };
-        *known =
-            ShareReport { number, at_ms: now_ms, blocks, steps: steps.iter().map(loan).collect() };
+        *known = ShareReport {
+            number,
+            map_version,
+            at_ms: now_ms,
+            blocks,
+            steps: steps.iter().map(loan).collect(),
+        };
         self.shares.retain(|epoch, _| !has_ended(*epoch));
         let counted = self.shares.values().fold(Blocks::NONE, |all, share| all.with(share.blocks));
-        if counted != Blocks::ALL {
+        // A block may have left a share and come back since an older report, with a running call.
+        let has_older = self.shares.values().any(|share| share.map_version != map_version);
+        if counted != Blocks::ALL || has_older {
             return Vec::new();
         }
         let lent = steps.into_iter().filter_map(|(step, _)| {

@@ -11,7 +11,12 @@ enum Mutant {
     ClaimsAllBlocks,
     /// A delayed report is taken for the newest.
     IgnoresNumbers,
+    /// Reports from before and after a move count together.
+    IgnoresMoves,
 }
+
+/// The share, the report's number, the map's version, the blocks, and the slots that it holds.
+type ModelReport = (usize, u64, u64, Blocks, u32);
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 struct ModelShare {
@@ -29,10 +34,12 @@ struct Cluster {
     /// The functions of each block's runs. They outlive their share, and its successor counts them.
     running: [u32; 2],
     /// A report whose share has stopped waiting for the response.
-    delayed: Option<(usize, u64, Blocks, u32)>,
+    delayed: Option<ModelReport>,
+    map_version: u64,
 }
 
-const REPORTS_MAX: u64 = 4;
+const REPORTS_MAX: u64 = 3;
+const MAP_CHANGES_MAX: u64 = 4;
 
 fn step() -> SagaStep {
     SagaStep { saga: "order".into(), step: "charge".into() }
@@ -43,14 +50,14 @@ fn half(block: usize) -> Blocks {
 }
 
 impl Cluster {
-    fn lend(&mut self, (share, number, blocks, held): (usize, u64, Blocks, u32)) -> u32 {
-        let steps = vec![(step(), SlotUse { held, wanted: 1 })];
-        let report = BorrowSlots { epoch: share as u32, number, blocks, steps };
+    fn lend(&mut self, (share, number, map_version, blocks, held): ModelReport) -> u32 {
+        let steps = vec![(step(), SlotUse { held, wanted: (!blocks.is_empty()).into() })];
+        let report = BorrowSlots { epoch: share as u32, number, map_version, blocks, steps };
         let has_ended = |epoch| self.shares[epoch as usize].has_ended;
         self.lender.lend(report, |_| Some(1), has_ended, 0).first().map_or(0, |(_, slots)| *slots)
     }
 
-    fn next_report(&mut self, share: usize, mutant: Option<Mutant>) -> (usize, u64, Blocks, u32) {
+    fn next_report(&mut self, share: usize, mutant: Option<Mutant>) -> ModelReport {
         let own = || (0..2).filter(|block| self.holders[*block] == Some(share));
         let held = own().map(|block| self.running[block]).sum::<u32>();
         let blocks = match mutant {
@@ -58,7 +65,8 @@ impl Cluster {
             _ => own().fold(Blocks::NONE, |all, block| all.with(half(block))),
         };
         self.shares[share].reports += 1;
-        (share, self.shares[share].reports, blocks, held + self.shares[share].borrowed)
+        let version = if mutant == Some(Mutant::IgnoresMoves) { 0 } else { self.map_version };
+        (share, self.shares[share].reports, version, blocks, held + self.shares[share].borrowed)
     }
 
     fn successors(&self, mutant: Option<Mutant>) -> Vec<Self> {
@@ -66,7 +74,8 @@ impl Cluster {
         let mut add = |change: &dyn Fn(&mut Self)| {
             let mut next = self.clone();
             change(&mut next);
-            all.push(next);
+            next.map_version += u64::from(next.holders != self.holders);
+            all.extend((next.map_version <= MAP_CHANGES_MAX).then_some(next));
         };
         // Another owner takes over. The calls to its predecessor do not reach it.
         add(&|it| (it.lender, it.delayed) = (Lender::default(), None));
@@ -79,7 +88,9 @@ impl Cluster {
         });
         for block in 0..2 {
             add(&|it| it.running[block] = it.running[block].saturating_sub(1));
-            add(&|it| it.holders[block] = None);
+            add(&|it| {
+                it.holders[block].take().into_iter().for_each(|from| it.shares[from].borrowed = 0);
+            });
         }
         for share in (0..2).filter(|share| !self.shares[*share].has_ended) {
             if self.shares[share].reports < REPORTS_MAX {
@@ -131,6 +142,7 @@ fn no_crash_move_or_delay_exceeds_the_limit() {
 fn the_exploration_finds_each_mutant() {
     assert_eq!(most_running(Some(Mutant::ClaimsAllBlocks)), 2);
     assert_eq!(most_running(Some(Mutant::IgnoresNumbers)), 2);
+    assert_eq!(most_running(Some(Mutant::IgnoresMoves)), 2);
 }
 
 #[test]
