@@ -187,6 +187,11 @@ pub(crate) fn plan<'a>(saved: &'a Saved, live: &'a Live) -> Option<&'a Plan> {
     recorded.or_else(|| live.voting.as_ref()?.plan.as_deref())
 }
 
+/// The name of a run's saga, without its version.
+pub(crate) fn saga_name(known: &Known) -> Option<&str> {
+    known.saga().map(|saga| saga.rsplit_once('@').map_or(saga, |(name, _)| name))
+}
+
 /// The run of the transaction, if it began.
 pub(crate) fn run(saved: &Saved, live: &Live) -> Option<RunId> {
     let known = saved.known.as_ref().map(|known| known.run);

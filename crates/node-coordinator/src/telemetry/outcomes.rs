@@ -104,7 +104,7 @@ impl Outcomes {
     pub(crate) fn note(&self, gid: &Arc<str>, known: &Known, at_ms: u64) {
         let decision = known.decision.as_ref().filter(|_| known.finished && !known.is_mixed());
         let Some(decision) = decision else { return };
-        let saga = known.saga().map(|saga| saga.rsplit_once('@').map_or(saga, |(name, _)| name));
+        let saga = crate::model::view::saga_name(known);
         let mut hasher = self.hasher.build_hasher();
         saga.hash(&mut hasher);
         known.own_resources().for_each(|resource| resource.hash(&mut hasher));

@@ -252,7 +252,7 @@ fn signature_and_answers(known: &Known, live: &Live) -> (FailureSignature, Vec<S
     all.sort_unstable();
     all.dedup_by(|one, other| one.0 == other.0);
     let (troubles, answers) = all.into_iter().unzip();
-    let saga = known.saga().and_then(|saga| saga.rsplit_once('@')).map(|(name, _)| name.into());
+    let saga = view::saga_name(known).map(String::from);
     let paused_steps =
         branches(known).filter(|at| known.is_paused(*at)).map(|at| 1_u64 << at).sum();
     (FailureSignature { state: state(Some(known), live), saga, troubles, paused_steps }, answers)

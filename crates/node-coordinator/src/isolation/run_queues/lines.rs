@@ -10,6 +10,8 @@ use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+use crate::model::view::saga_name;
+
 /// The sorted names of the locks that the runs of one line need.
 pub(super) type LockNames = Arc<[Arc<str>]>;
 
@@ -59,7 +61,7 @@ impl RunLines {
     ) -> Option<(LockNames, Arc<Notify>)> {
         let terms = known.queue_terms()?;
         let run = PlacedRun { place: terms.place, gid: Arc::clone(gid) };
-        let saga = known.saga().and_then(|saga| saga.rsplit_once('@')).map_or("", |(name, _)| name);
+        let saga = saga_name(known).unwrap_or_default();
         if !known.is_queued() {
             let (locks, _) = self.by_saga.get(saga)?.get(&run)?;
             self.remove(&Arc::clone(locks), &run);

@@ -14,6 +14,7 @@ use prometheus_client::{
 };
 
 use super::seconds;
+use crate::model::view::saga_name;
 
 /// Most sagas that get series of their own.
 const NAMES_MAX: usize = 100;
@@ -43,8 +44,8 @@ impl SagaMetrics {
 
     /// Counts a transaction that has ended, if it is the run of a saga.
     pub(crate) fn ended(&self, known: &Known, took: Option<Duration>) {
-        if let Some(saga) = known.saga().filter(|_| known.finished) {
-            self.count(saga.rsplit_once('@').map_or(saga, |(name, _)| name), known.state(), took);
+        if let Some(saga) = saga_name(known).filter(|_| known.finished) {
+            self.count(saga, known.state(), took);
         }
     }
 
