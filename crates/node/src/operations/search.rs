@@ -107,7 +107,8 @@ impl Search<'_> {
 
     /// Those of these transactions that are in scope.
     async fn own(&self, found: Vec<Found>) -> Result<Vec<Found>, Problem> {
-        let (transactions, mut own) = (self.transactions.api_within(self.scope), Vec::new());
+        let transactions = self.transactions.api_within(self.scope);
+        let mut own = Vec::new();
         for one in found {
             if transactions.has(&one.name).await? {
                 own.push(one);

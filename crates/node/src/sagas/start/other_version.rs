@@ -37,7 +37,9 @@ impl Definitions {
         }
         let stored = input_of(&run)?;
         let sent = request.input.clone().unwrap_or_else(|| json!({}));
-        let (this, saga, gid) = (self.clone(), start.saga.clone(), gid.to_owned());
+        let this = self.clone();
+        let saga = start.saga.clone();
+        let gid = gid.to_owned();
         let versions = [version, terms.version];
         let compare = move || {
             let with_defaults = |input: Json| {
