@@ -40,6 +40,7 @@ mod not_null;
 #[cfg(feature = "openapi")]
 mod openapi;
 mod operate;
+pub mod outbox;
 mod overview;
 mod projection;
 mod queue;

@@ -61,6 +61,9 @@ pub struct Definition {
     /// `lock_wait_ms` with a unit, such as `5s`, or a template over the input.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub lock_wait: Option<String>,
+    /// Limits how many runs have begun at once, and lets keys take turns.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub queue: Option<crate::QueueOptions>,
     /// What every branch has that does not say otherwise.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub defaults: Option<Defaults>,
@@ -215,6 +218,13 @@ pub struct RunRequest {
     /// empty one is left out. A repeated request keeps the labels of the first.
     #[serde(default, deserialize_with = "read_labels", skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
+    /// The run is queued for this time before it may begin. A repeated request keeps the time of
+    /// the first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delay_ms: Option<u64>,
+    /// `delay_ms` with a unit, such as `10m`.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub delay: Option<String>,
 }
 
 /// A part of an input that does not fit its schema.

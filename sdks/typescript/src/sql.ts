@@ -238,3 +238,19 @@ export const PROJECTION = {
     ]
   }
 } as const;
+
+// prettier-ignore
+export const OUTBOX = {
+  "postgres": {
+    "schema": [
+      "CREATE TABLE IF NOT EXISTS handfast_outbox (\n    number bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,\n    id uuid NOT NULL DEFAULT gen_random_uuid(),\n    written_at timestamptz NOT NULL DEFAULT clock_timestamp(),\n    request text NOT NULL\n)",
+      "CREATE TABLE IF NOT EXISTS handfast_outbox_owner (\n    only_row integer PRIMARY KEY CHECK (only_row = 1),\n    cluster text NOT NULL\n)"
+    ]
+  },
+  "mysql": {
+    "schema": [
+      "CREATE TABLE IF NOT EXISTS handfast_outbox (\n    number bigint NOT NULL AUTO_INCREMENT PRIMARY KEY,\n    id char(36) CHARACTER SET ascii NOT NULL DEFAULT (UUID()),\n    written_at datetime(3) NOT NULL DEFAULT (UTC_TIMESTAMP(3)),\n    request longtext CHARACTER SET utf8mb4 NOT NULL\n) ENGINE = InnoDB",
+      "CREATE TABLE IF NOT EXISTS handfast_outbox_owner (\n    only_row integer PRIMARY KEY CHECK (only_row = 1),\n    cluster varchar(200) CHARACTER SET utf8mb4 NOT NULL\n) ENGINE = InnoDB"
+    ]
+  }
+} as const;

@@ -2154,6 +2154,16 @@ export type OpenRuns = {
   running: number;
 };
 
+/** How far the node has drained the outbox table of one resource. */
+export type OutboxStatus = {
+  /** The age of the oldest row. */
+  oldest_row_age_ms?: number;
+  /** The name of the resource. */
+  resource: string;
+  /** Why rows stay in the table. */
+  trouble?: string;
+};
+
 /** The outcome of a transaction, as far as it is known. */
 export type Outcome = "committed" | "aborted" | "unknown";
 
@@ -2193,6 +2203,8 @@ export type Overview = {
 
 /** The state of a node at a glance, with its workers. */
 export type OverviewWithWorkers = (Overview) & ({
+  /** The outbox tables that the node drains. */
+  outboxes?: Array<OutboxStatus>;
   /**
    * The sagas with queued runs, the longest queue first. At most 100, and only for a token
    * without a scope.
@@ -2330,6 +2342,14 @@ export type QueryCheck = {
   query: Array<EventQuery>;
 };
 
+/** The queue of a saga. It needs at least one of its fields. */
+export type QueueOptions = {
+  /** The most runs of one key that have begun and not ended. */
+  concurrency?: number;
+  /** Divides the runs. */
+  key?: string;
+};
+
 /** Why a run has not begun. It has called nothing, holds no lock, and its deadline does not run. */
 export type QueuedRun = {
   /**
@@ -2337,6 +2357,10 @@ export type QueuedRun = {
    * in lists, and if the caller may not see it.
    */
   behind?: string;
+  /** When its `delay` ends. */
+  delayed_until_ms?: number;
+  /** Its key in its saga's `queue`. */
+  key?: string;
   /** The locks for which it waits. */
   locks: Array<string>;
   /**
@@ -2804,6 +2828,10 @@ export type RunSaga = {
    * it.
    */
   ack?: AckWhen;
+  /** `delay_ms` with a unit, such as `10m`. */
+  delay?: string;
+  /** The run is queued for this time before it may begin. */
+  delay_ms?: number;
   /** The gid of the transaction; if absent, the node creates one. */
   gid?: string;
   /** The input: an object that fits the definition's schema. If absent, it is empty. */
@@ -2888,6 +2916,8 @@ export type SagaDefinition = {
   locks?: Array<string>;
   /** The name: 1 to 64 letters, digits and `. _ -`. */
   name: string;
+  /** Limits how many runs have begun at once, and lets keys take turns. */
+  queue?: QueueOptions;
   /** `timeout_ms` with a unit, such as `5s`, or a template over the input. */
   timeout?: string;
   /** The time in which all branches that prepare must vote. */

@@ -13,7 +13,7 @@ use crate::{
 /// The first form of [`Definition`], which explains the fields and has more.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
-#[serde(deny_unknown_fields, from = "Definition", into = "Definition")]
+#[serde(deny_unknown_fields, try_from = "AnyDefinition", into = "Definition")]
 pub struct SagaDefinition {
     pub name: String,
     pub version: u32,
@@ -58,6 +58,22 @@ impl SagaDefinition {
     }
 }
 
+/// A definition that is read, and may have fields that the first form would lose.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct AnyDefinition(Definition);
+
+impl TryFrom<AnyDefinition> for SagaDefinition {
+    type Error = &'static str;
+
+    fn try_from(AnyDefinition(definition): AnyDefinition) -> Result<Self, Self::Error> {
+        match definition.queue {
+            Some(_) => Err("`SagaDefinition` has no field `queue`: use the type `Definition`"),
+            None => Ok(definition.into()),
+        }
+    }
+}
+
 impl From<SagaDefinition> for Definition {
     fn from(mut first: SagaDefinition) -> Self {
         let labels = first.labels().clone();
@@ -94,6 +110,7 @@ impl From<SagaDefinition> for Definition {
             defaults,
             branches,
             labels,
+            queue: None,
         }
     }
 }
@@ -116,6 +133,7 @@ impl From<Definition> for SagaDefinition {
             defaults,
             branches,
             labels,
+            queue: _,
         } = definition;
         let mut first = Self {
             name,
@@ -167,7 +185,7 @@ pub struct RunSaga {
     pub ack: Option<AckWhen>,
 }
 
-convert!(RunSaga <=> RunRequest { gid, input, version, wait, ack } and { labels });
+convert!(RunSaga <=> RunRequest { gid, input, version, wait, ack } and { labels, delay_ms, delay });
 
 /// The first form of [`RunCounts`], which explains the fields and has more.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -34,6 +34,8 @@ pub(super) struct ReadDefinition {
     #[serde(default, deserialize_with = "not_null")]
     lock_wait: Option<String>,
     #[serde(default, deserialize_with = "not_null")]
+    queue: Option<crate::QueueOptions>,
+    #[serde(default, deserialize_with = "not_null")]
     defaults: Option<Defaults>,
     branches: Vec<BranchWithOptions>,
 }
@@ -67,6 +69,7 @@ impl From<ReadDefinition> for Definition {
             locks: read.locks,
             lock_wait_ms: read.lock_wait_ms,
             lock_wait: read.lock_wait,
+            queue: read.queue,
             defaults,
             branches,
         }

@@ -478,11 +478,18 @@ type QueryCheck struct {
 	Query []EventQuery `json:"query"`
 }
 
+type QueueOptions struct {
+	Concurrency int    `json:"concurrency,omitzero"`
+	Key         string `json:"key,omitzero"`
+}
+
 type QueuedRun struct {
-	Behind string   `json:"behind,omitzero"`
-	Locks  []string `json:"locks"`
-	OnHold bool     `json:"on_hold,omitzero"`
-	Since  int64    `json:"since_ms"`
+	Behind       string   `json:"behind,omitzero"`
+	DelayedUntil int64    `json:"delayed_until_ms,omitzero"`
+	Key          string   `json:"key,omitzero"`
+	Locks        []string `json:"locks"`
+	OnHold       bool     `json:"on_hold,omitzero"`
+	Since        int64    `json:"since_ms"`
 }
 
 type ReadEvents struct {
@@ -571,6 +578,8 @@ type Retry struct {
 
 type RunSaga struct {
 	Ack     string            `json:"ack,omitzero"`
+	Delay   string            `json:"delay,omitzero"`
+	DelayMs int64             `json:"delay_ms,omitzero"`
 	GID     string            `json:"gid,omitzero"`
 	Input   json.RawMessage   `json:"input,omitempty"`
 	Labels  map[string]string `json:"labels,omitempty"`
@@ -597,6 +606,7 @@ type SagaDefinition struct {
 	LockWaitMs  int64             `json:"lock_wait_ms,omitzero"`
 	Locks       []string          `json:"locks,omitempty"`
 	Name        string            `json:"name"`
+	Queue       *QueueOptions     `json:"queue,omitzero"`
 	Timeout     string            `json:"timeout,omitzero"`
 	TimeoutMs   int64             `json:"timeout_ms,omitzero"`
 	Version     int               `json:"version"`
@@ -1056,6 +1066,8 @@ const (
 // The keys of RunSaga, where it is a map.
 const (
 	FieldRunSagaAck     = "ack"
+	FieldRunSagaDelay   = "delay"
+	FieldRunSagaDelayMs = "delay_ms"
 	FieldRunSagaGID     = "gid"
 	FieldRunSagaInput   = "input"
 	FieldRunSagaLabels  = "labels"
@@ -1077,6 +1089,7 @@ const (
 	FieldSagaDefinitionLockWaitMs  = "lock_wait_ms"
 	FieldSagaDefinitionLocks       = "locks"
 	FieldSagaDefinitionName        = "name"
+	FieldSagaDefinitionQueue       = "queue"
 	FieldSagaDefinitionTimeout     = "timeout"
 	FieldSagaDefinitionTimeoutMs   = "timeout_ms"
 	FieldSagaDefinitionVersion     = "version"

@@ -346,6 +346,11 @@ class ProjectionProgress(_ProjectionProgress, total=False):
     live: bool
 
 
+class QueueOptions(TypedDict, total=False):
+    concurrency: int
+    key: str
+
+
 class _QueuedRun(TypedDict):
     locks: list[str]
     since_ms: int
@@ -353,6 +358,8 @@ class _QueuedRun(TypedDict):
 
 class QueuedRun(_QueuedRun, total=False):
     behind: str
+    delayed_until_ms: int
+    key: str
     on_hold: bool
 
 
@@ -576,6 +583,8 @@ class BeginKey(TypedDict, total=False):
 
 class RunSaga(TypedDict, total=False):
     ack: AckWhen
+    delay: str
+    delay_ms: int
     gid: str
     input: Any
     labels: dict[str, str]
@@ -1402,6 +1411,7 @@ class SagaDefinition(_SagaDefinition, total=False):
     lock_wait: str
     lock_wait_ms: int
     locks: list[str]
+    queue: QueueOptions
     timeout: str
     timeout_ms: int
 

@@ -42,6 +42,9 @@ pub struct OverviewWithWorkers {
     /// without a scope.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub queues: Vec<wire::SagaQueue>,
+    /// The outbox tables that the node drains. Only for a token without a scope.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outboxes: Vec<wire::outbox::OutboxStatus>,
 }
 
 impl OverviewWithWorkers {
@@ -55,6 +58,7 @@ impl OverviewWithWorkers {
             workers: longest_waits_first(&list).take(QUEUES_MAX).cloned().collect(),
             suspensions: Vec::new(),
             queues,
+            outboxes: Vec::new(),
         }
     }
 }

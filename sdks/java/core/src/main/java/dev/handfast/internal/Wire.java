@@ -545,8 +545,15 @@ public interface Wire {
     String QUERY = "query";
   }
 
+  interface QueueOptions {
+    String CONCURRENCY = "concurrency";
+    String KEY = "key";
+  }
+
   interface QueuedRun {
     String BEHIND = "behind";
+    String DELAYED_UNTIL_MS = "delayed_until_ms";
+    String KEY = "key";
     String LOCKS = "locks";
     String ON_HOLD = "on_hold";
     String SINCE_MS = "since_ms";
@@ -643,6 +650,8 @@ public interface Wire {
 
   interface RunSaga {
     String ACK = "ack";
+    String DELAY = "delay";
+    String DELAY_MS = "delay_ms";
     String GID = "gid";
     String INPUT = "input";
     String LABELS = "labels";
@@ -678,6 +687,7 @@ public interface Wire {
     String LOCK_WAIT_MS = "lock_wait_ms";
     String LOCKS = "locks";
     String NAME = "name";
+    String QUEUE = "queue";
     String TIMEOUT = "timeout";
     String TIMEOUT_MS = "timeout_ms";
     String VERSION = "version";
