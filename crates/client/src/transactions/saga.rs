@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use hyper::Method;
 
 use super::start;
@@ -9,8 +10,8 @@ use crate::{
     Error, Handfast, Outcome,
     connection::link::{escape, json},
     wire::{
-        Definition, Extended, Labels, RunCounts, RunRequest, RunSaga, Saga, SagaDefinition,
-        SagaLine, SagaRuns, SagaRunsDetails, StoredDefinition, Wait,
+        Definition, Extended, RunCounts, RunRequest, RunSaga, Saga, SagaDefinition, SagaLine,
+        SagaRuns, SagaRunsDetails, StoredDefinition, Wait,
     },
 };
 
@@ -65,7 +66,7 @@ impl Sagas {
         self.handfast.link.read("/v1/sagas".into()).await
     }
 
-    /// One version of a saga; the last one if `version` is `None`.
+    /// One version of a saga; the last one if `version` is `None`. It lacks the saga's `queue`.
     ///
     /// # Errors
     /// [`Error::NotFound`]: there is no such saga or version.
@@ -168,11 +169,25 @@ impl Sagas {
         run: &RunSaga,
         patience: Duration,
     ) -> Result<Outcome, Error> {
+        self.run_request(name, &run.clone().into(), patience).await
+    }
+
+    /// As [`run`](Self::run), for a request that can have every option, such as a delay. Its labels
+    /// replace the client's labels of the same names.
+    ///
+    /// # Errors
+    /// The transaction did not start, so nothing of it can happen.
+    pub async fn run_request(
+        &self,
+        name: &str,
+        run: &RunRequest,
+        patience: Duration,
+    ) -> Result<Outcome, Error> {
         start::warn_if_in_block(name);
         let path = format!("/v1/sagas/{}:run", escape(name));
-        let labels = self.handfast.start_labels()?;
+        let run = with_client_labels(&self.handfast, run)?;
         let send = |gid| {
-            let body = Some(json(&run_request(run, gid, &labels)));
+            let body = Some(body_with_gid(&run, gid));
             self.handfast.link.call_within(Method::POST, path.clone(), body, patience)
         };
         let (gid, call) = self.handfast.send_named(run.gid.as_deref(), false, send).await;
@@ -189,10 +204,16 @@ impl Sagas {
     }
 }
 
-/// The request that starts a run under this gid.
-pub(crate) fn run_request(run: &RunSaga, gid: String, labels: &Labels) -> RunRequest {
-    let mut request = RunRequest::from(run.clone());
+/// The request with those labels of the client that it does not replace.
+pub(crate) fn with_client_labels(hf: &Handfast, run: &RunRequest) -> Result<RunRequest, Error> {
+    let mut request = run.clone();
+    request.labels = hf.with_labels(&run.labels).start_labels()?;
+    Ok(request)
+}
+
+/// The body of the request that starts a run under this gid.
+pub(crate) fn body_with_gid(run: &RunRequest, gid: String) -> Bytes {
+    let mut request = run.clone();
     request.gid = Some(gid);
-    request.labels.clone_from(labels);
-    request
+    json(&request)
 }

@@ -11,19 +11,19 @@ use serde_json::json;
 use super::{Failure, attempt::Attempt, database::InstallBarrier, held::LEASES_MAX};
 use crate::{
     Error, Value,
-    wire::{Branch, BranchKind, Call, Labels, OnExhausted, SagaDefinition, StepLimit, StepOptions},
+    wire::{Branch, BranchKind, Call, Definition, OnExhausted, StepLimit, StepOptions},
 };
 
 const NAME_BYTES_MAX: usize = 64;
+const QUEUE_CONCURRENCY_MAX: u32 = 10_000;
 
 /// A running function. Its output is JSON.
 pub(super) type Running<'f> = BoxFuture<'f, Result<String, Failure>>;
 
 #[derive(Clone)]
 pub(super) struct Declaration {
-    /// The definition without its branches and labels.
-    pub settings: SagaDefinition,
-    pub labels: Labels,
+    /// The definition without its branches.
+    pub settings: Definition,
     /// The resource of its workers.
     pub resource: String,
     pub branches: Vec<DeclaredBranch>,
@@ -136,7 +136,7 @@ impl Declaration {
         self.check().map_err(|why| Error::Setup(format!("saga {}: {why}", self.label())))
     }
 
-    pub fn definition(&self) -> Result<SagaDefinition, Error> {
+    pub fn definition(&self) -> Result<Definition, Error> {
         self.validate()?;
         let mut definition = self.settings.clone();
         for DeclaredBranch { branch, functions } in &self.branches {
@@ -153,15 +153,20 @@ impl Declaration {
                 defaults.steps.insert(branch.name.clone(), options);
             }
         }
-        definition.set_labels(self.labels.clone());
         Ok(definition)
     }
 
     /// Finds the mistakes that the node could not see or explain.
-    fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), String> {
         check_name(&self.settings.name)?;
         if self.settings.version == 0 {
             return Err("its version must be 1 or more".into());
+        }
+        let concurrency = self.settings.queue.as_ref().and_then(|queue| queue.concurrency);
+        if concurrency.is_some_and(|runs| !(1..=QUEUE_CONCURRENCY_MAX).contains(&runs)) {
+            return Err(format!(
+                "it needs a `queue_concurrency` from 1 to {QUEUE_CONCURRENCY_MAX}"
+            ));
         }
         for (at, DeclaredBranch { branch, functions }) in self.branches.iter().enumerate() {
             let earlier = &self.branches[..at];
@@ -178,7 +183,7 @@ impl Declaration {
     }
 
     fn branch_with_calls(&self, mut branch: Branch, functions: &StepFunctions) -> Branch {
-        let SagaDefinition { name, version, .. } = &self.settings;
+        let Definition { name, version, .. } = &self.settings;
         let call = Call::from(format!("RUN /{name}/{version}/{}", branch.name).as_str());
         let mut body = body_of(&branch, &functions.needs);
         branch.resource.clone_from(&self.resource);

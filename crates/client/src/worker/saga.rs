@@ -12,7 +12,7 @@ use crate::{
     Error, Value,
     transactions::start,
     wire::{
-        Branch, BranchKind, Labels, OnExhausted, ReleaseLocks, SagaDefinition,
+        Branch, BranchKind, Definition, Labels, OnExhausted, ReleaseLocks, SagaDefinition,
         TransactionIsolation, When, whole_ms,
     },
 };
@@ -29,6 +29,7 @@ const WORKERS: &str = "workers";
 pub struct Saga<I> {
     pub(super) declaration: Arc<Declaration>,
     pub(super) start_labels: Labels,
+    pub(super) start_delay_ms: Option<u64>,
     input: PhantomData<fn(I) -> I>,
 }
 
@@ -36,13 +37,16 @@ impl<I> Saga<I> {
     /// A saga without branches. Versions count from 1; raise the version when you change the
     /// branches, their options or their types.
     pub fn new(name: &str, version: u32) -> Self {
-        let declaration = Declaration {
-            settings: SagaDefinition { name: name.into(), version, ..SagaDefinition::default() },
-            labels: Labels::new(),
-            resource: WORKERS.into(),
-            branches: Vec::new(),
-        };
-        Self { declaration: declaration.into(), start_labels: Labels::new(), input: PhantomData }
+        let mut settings = Definition::default();
+        settings.name = name.into();
+        settings.version = version;
+        let declaration = Declaration { settings, resource: WORKERS.into(), branches: Vec::new() };
+        Self {
+            declaration: declaration.into(),
+            start_labels: Labels::new(),
+            start_delay_ms: None,
+            input: PhantomData,
+        }
     }
 
     /// What the saga does, for people.
@@ -102,6 +106,22 @@ impl<I> Saga<I> {
         self
     }
 
+    /// Divides the runs by a template over the input, such as `{{input.tenant}}`. Workers serve
+    /// the keys in turn.
+    #[must_use]
+    pub fn queue_key(mut self, template: &str) -> Self {
+        self.settings().queue.get_or_insert_default().key = Some(template.into());
+        self
+    }
+
+    /// The most runs of one [key](Self::queue_key) that have begun and not ended, from 1 to 10,000.
+    /// Further runs are queued. Without a key, the limit is for the whole saga.
+    #[must_use]
+    pub fn queue_concurrency(mut self, runs: u32) -> Self {
+        self.settings().queue.get_or_insert_default().concurrency = Some(runs);
+        self
+    }
+
     /// What happens when a step has used up its retries. By default the run aborts.
     #[must_use]
     pub fn on_exhausted(mut self, what: OnExhausted) -> Self {
@@ -112,7 +132,7 @@ impl<I> Saga<I> {
     /// Gives each run a label, from a template over `input` and `gid`.
     #[must_use]
     pub fn label(mut self, name: &str, template: &str) -> Self {
-        self.declared().labels.insert(name.into(), template.into());
+        self.settings().labels.insert(name.into(), template.into());
         self
     }
 
@@ -135,11 +155,33 @@ impl<I> Saga<I> {
         saga
     }
 
+    /// The same saga, whose runs are queued for this time before they may begin.
+    /// [`start_in`](Self::start_in) and [`start_with`](Self::start_with) refuse it.
+    #[must_use]
+    pub fn with_delay(&self, delay: Duration) -> Self {
+        Self { start_delay_ms: Some(whole_ms(delay)), ..self.clone() }
+    }
+
+    /// As [`full_definition`](Self::full_definition), for a saga without a queue.
+    ///
+    /// # Errors
+    /// [`Error::Setup`]: the declaration has a mistake, or a queue.
+    pub fn definition(&self) -> Result<SagaDefinition, Error> {
+        let definition = self.full_definition()?;
+        if definition.queue.is_some() {
+            return Err(Error::Setup(format!(
+                "saga {} has a queue, which `SagaDefinition` cannot hold: use `full_definition`",
+                self.declaration.label()
+            )));
+        }
+        Ok(definition.into())
+    }
+
     /// The definition that the node stores, and that `handfast saga test` reads as JSON.
     ///
     /// # Errors
     /// [`Error::Setup`]: the declaration has a mistake.
-    pub fn definition(&self) -> Result<SagaDefinition, Error> {
+    pub fn full_definition(&self) -> Result<Definition, Error> {
         self.declaration.definition()
     }
 
@@ -172,7 +214,7 @@ impl<I> Saga<I> {
         Arc::make_mut(&mut self.declaration)
     }
 
-    fn settings(&mut self) -> &mut SagaDefinition {
+    fn settings(&mut self) -> &mut Definition {
         &mut self.declared().settings
     }
 }
@@ -308,8 +350,12 @@ where
 
 impl<I> Clone for Saga<I> {
     fn clone(&self) -> Self {
-        let (declaration, start_labels) = (self.declaration.clone(), self.start_labels.clone());
-        Self { declaration, start_labels, input: PhantomData }
+        Self {
+            declaration: self.declaration.clone(),
+            start_labels: self.start_labels.clone(),
+            start_delay_ms: self.start_delay_ms,
+            input: PhantomData,
+        }
     }
 }
 

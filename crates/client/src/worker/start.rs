@@ -9,15 +9,11 @@ use super::{Data, Saga};
 use crate::{
     Error, Handfast, NotDone, Open, Outcome, Transaction, Value,
     client::REUSED,
-    connection::{
-        backoff::Backoff,
-        http::Call,
-        link::{escape, json},
-    },
+    connection::{backoff::Backoff, http::Call, link::escape},
     join::Callee,
-    transactions::saga::run_request,
+    transactions::saga::{body_with_gid, with_client_labels},
     transactions::{block::or_unknown, start},
-    wire::{Branch, RunSaga, Wait},
+    wire::{Branch, RunRequest, Wait},
 };
 
 /// How long the node may hold back its response to a start that waits.
@@ -64,7 +60,7 @@ impl<I: Data> Saga<I> {
         input: &I,
     ) -> Result<Outcome, Error> {
         let run = self.request(gid.into(), input)?;
-        begin(&hf.with_labels(&self.start_labels), &self.declaration.settings.name, run).await
+        begin(hf, &self.declaration.settings.name, run).await
     }
 
     /// As [`run`](Self::run), but returns as soon as the node has the run, which
@@ -79,8 +75,9 @@ impl<I: Data> Saga<I> {
         gid: impl Into<Option<&'g str>>,
         input: &I,
     ) -> Result<Outcome, Error> {
-        let run = RunSaga { wait: Some(Wait::None), ..self.request(gid.into(), input)? };
-        begin(&hf.with_labels(&self.start_labels), &self.declaration.settings.name, run).await
+        let mut run = self.request(gid.into(), input)?;
+        run.wait = Some(Wait::None);
+        begin(hf, &self.declaration.settings.name, run).await
     }
 
     /// Starts a run if and only if the open transaction commits. The run appears shortly after.
@@ -101,12 +98,17 @@ impl<I: Data> Saga<I> {
 
     /// The branch is named after the gid, so that adding it again is safe.
     fn start_branch(&self, gid: &str, input: &I) -> Result<Branch, Error> {
+        if self.start_delay_ms.is_some() {
+            let why = "a start in a transaction takes no `with_delay`: use `with_commit`, or \
+                       `start_saga(…).delay(…)` of the transaction";
+            return Err(Error::Setup(why.into()));
+        }
         let digest: String = Sha256::digest(gid)[..6].iter().map(|b| format!("{b:02x}")).collect();
-        let (saga, run) = (&self.declaration.settings.name, self.request(Some(gid), input)?);
+        let (saga, run) = (&self.declaration.settings.name, self.request(Some(gid), input)?.into());
         Ok(start::literal_branch(&format!("start-{digest}"), saga, &run, &self.start_labels))
     }
 
-    fn request(&self, gid: Option<&str>, input: &I) -> Result<RunSaga, Error> {
+    fn request(&self, gid: Option<&str>, input: &I) -> Result<RunRequest, Error> {
         self.declaration.validate()?;
         // JSON has no NaN, for example, and the functions could not read its null.
         let json = serde_json::to_value(input).and_then(|json| I::deserialize(&json).map(|_| json));
@@ -115,13 +117,18 @@ impl<I: Data> Saga<I> {
             object @ Value::Object(_) => Some(object),
             _ => return Err(wrong("it must be an object in JSON, such as a struct".into())),
         };
-        let (gid, version) = (gid.map(Into::into), Some(self.declaration.settings.version));
-        Ok(RunSaga { gid, input, version, ..RunSaga::default() })
+        let mut run = RunRequest::default();
+        run.gid = gid.map(Into::into);
+        run.input = input;
+        run.version = Some(self.declaration.settings.version);
+        run.labels.clone_from(&self.start_labels);
+        run.delay_ms = self.start_delay_ms;
+        Ok(run)
     }
 }
 
 /// A repeated start may reach the code of another version, and must still find its run.
-async fn begin(hf: &Handfast, saga: &str, run: RunSaga) -> Result<Outcome, Error> {
+async fn begin(hf: &Handfast, saga: &str, mut run: RunRequest) -> Result<Outcome, Error> {
     start::warn_if_in_block(saga);
     let error = match send(hf, saga, &run).await {
         Err(error) => error,
@@ -138,19 +145,20 @@ async fn begin(hf: &Handfast, saga: &str, run: RunSaga) -> Result<Outcome, Error
         }
     };
     let version = first.saga.and_then(|it| it.strip_prefix(saga)?.strip_prefix('@')?.parse().ok());
-    match version.is_some() && version != run.version {
-        true => send(hf, saga, &RunSaga { version, ..run }).await,
-        false => Err(error),
+    if version.is_none() || version == run.version {
+        return Err(error);
     }
+    run.version = version;
+    send(hf, saga, &run).await
 }
 
-async fn send(hf: &Handfast, saga: &str, run: &RunSaga) -> Result<Outcome, Error> {
+async fn send(hf: &Handfast, saga: &str, run: &RunRequest) -> Result<Outcome, Error> {
     let waits = run.wait.is_none();
     let within = if waits { RESPONSE_WITHIN } else { Duration::ZERO };
     let path = format!("/v1/sagas/{}:run", escape(saga));
-    let labels = hf.start_labels()?;
+    let run = with_client_labels(hf, run)?;
     let post = |gid| {
-        let body = Some(json(&run_request(run, gid, &labels)));
+        let body = Some(body_with_gid(&run, gid));
         hf.link.call_within(Method::POST, path.clone(), body, within)
     };
     let (gid, mut call) = hf.send_named(run.gid.as_deref(), false, post).await;
