@@ -157,8 +157,9 @@ impl Handfast {
         own: Duration,
     ) -> Result<T, Error> {
         let path = format!("{}:{verb}", path(scope, key));
-        let call = self.link.call_within(Method::POST, path, Some(json(command)), own).await;
-        self.link.parsed(call)
+        // The other commands are about work that has begun, whose result must not be lost.
+        let link = if verb == "begin" { self.link.clone() } else { self.link.with_retries() };
+        link.parsed(link.call_within(Method::POST, path, Some(json(command)), own).await)
     }
 }
 

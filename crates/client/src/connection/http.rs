@@ -38,6 +38,7 @@ const FIRST_WAIT: Duration = Duration::from_millis(50);
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// A last attempt with less time would turn a certain refusal into an unknown result.
 pub(crate) const ATTEMPT_LEAST: Duration = Duration::from_secs(1);
+const KNOWN_DOWN: &str = "the last attempt failed to connect, and the client has `fail_fast`";
 
 /// The way to one node, at one of its addresses.
 pub(crate) struct Transport {
@@ -47,6 +48,8 @@ pub(crate) struct Transport {
     /// How the token's gids must begin; empty until the node has refused one.
     pub gid_prefix: parking_lot::Mutex<String>,
     pub leases: Leases,
+    /// See [`Builder::fail_fast`](crate::Builder::fail_fast).
+    fails_fast: bool,
 }
 
 /// A request.
@@ -59,6 +62,8 @@ pub(crate) struct Ask {
     /// The time in which attempts may begin. Zero means one round.
     patience: Duration,
     is_repeatable: bool,
+    /// Whether it is attempted and repeated even while the node is known to be down.
+    keeps_retries: bool,
     headers: HeaderMap,
     reason: Option<header::HeaderValue>,
 }
@@ -71,8 +76,17 @@ impl Ask {
         attempt: Duration,
         patience: Duration,
     ) -> Self {
-        let (headers, reason) = (HeaderMap::new(), None);
-        Self { method, path, body, attempt, patience, is_repeatable: true, headers, reason }
+        Self {
+            method,
+            path,
+            body,
+            attempt,
+            patience,
+            is_repeatable: true,
+            keeps_retries: false,
+            headers: HeaderMap::new(),
+            reason: None,
+        }
     }
 
     pub fn with_headers(self, headers: HeaderMap) -> Self {
@@ -81,6 +95,10 @@ impl Ask {
 
     pub fn because(self, reason: Option<header::HeaderValue>) -> Self {
         Self { reason, ..self }
+    }
+
+    pub fn keeping_retries(self, keeps_retries: bool) -> Self {
+        Self { keeps_retries, ..self }
     }
 
     /// Sends the request again only while it is certain that no node has acted on it.
@@ -126,14 +144,21 @@ enum Next {
 }
 
 impl Transport {
-    pub fn new(carrier: Carrier, bases: Vec<String>, token: Option<Token>) -> Arc<Self> {
+    pub fn new(
+        carrier: Carrier,
+        bases: Vec<String>,
+        token: Option<Token>,
+        fails_fast: bool,
+    ) -> Arc<Self> {
         let (addresses, gid_prefix) = (Addresses::new(bases), parking_lot::Mutex::default());
         let token = token.map(Arc::new);
-        Arc::new(Self { carrier, addresses, token, gid_prefix, leases: Leases::default() })
+        let leases = Leases::default();
+        Arc::new(Self { carrier, addresses, token, gid_prefix, leases, fails_fast })
     }
 
     /// The way to the same node for another runtime. A connection is a task of the runtime that has
-    /// opened it, so a shared one would stand still whenever that runtime does.
+    /// opened it, so a shared one would stand still whenever that runtime does. It is for a worker's
+    /// polls, so it never fails fast.
     #[cfg(feature = "worker")]
     pub fn with_own_connections(&self) -> Arc<Self> {
         let carrier = match &self.carrier {
@@ -144,10 +169,22 @@ impl Transport {
         let addresses = Addresses::new(bases.collect());
         addresses.stay(self.addresses.current());
         let (token, gid_prefix) = (self.token.clone(), parking_lot::Mutex::default());
-        Arc::new(Self { carrier, addresses, token, gid_prefix, leases: Leases::default() })
+        let leases = Leases::default();
+        Arc::new(Self { carrier, addresses, token, gid_prefix, leases, fails_fast: false })
+    }
+
+    /// Whether the client fails fast, and the node is known to be down.
+    pub fn is_failing_fast(&self) -> bool {
+        self.fails_fast && self.addresses.are_all_down()
     }
 
     pub async fn call(self: &Arc<Self>, ask: &Ask) -> Call {
+        let is_read = ask.method == Method::GET;
+        let fails_fast = || !ask.keeps_retries && self.is_failing_fast();
+        if fails_fast() && !self.addresses.take_trial() {
+            let last = Err(Fault::NotSent(KNOWN_DOWN.into()));
+            return Call { last, may_have_arrived: false, is_read };
+        }
         let mut backoff = Backoff::new(FIRST_WAIT, LONGEST_WAIT).within(ask.patience);
         let (mut at, mut within) = (self.addresses.current(), ask.attempt);
         let (mut may_have_arrived, mut rounds) = (false, 1);
@@ -177,7 +214,9 @@ impl Transport {
                 last.as_ref().ok().and_then(|answer| answer.retry_after).filter(|_| is_asked);
             let pause = asked
                 .unwrap_or_else(|| if is_round_over { backoff.pause() } else { Duration::ZERO });
-            if is_round_over && (rounds == ROUNDS_MAX || !backoff.wait_for(pause).await) {
+            // After an attempt that may have arrived, only another one can tell the result.
+            let is_last_round = rounds == ROUNDS_MAX || !may_have_arrived && fails_fast();
+            if is_round_over && (is_last_round || !backoff.wait_for(pause).await) {
                 break self.summed_up(failed, tried, last);
             }
             if !ask.patience.is_zero() {
@@ -191,7 +230,7 @@ impl Transport {
                 false => failed.push(self.describe(tried, &last)),
             }
         };
-        Call { last, may_have_arrived, is_read: ask.method == Method::GET }
+        Call { last, may_have_arrived, is_read }
     }
 
     /// Lets the fault of the last address say what went wrong at the others, too.
@@ -223,7 +262,11 @@ impl Transport {
     /// One attempt at one address.
     async fn exchange(&self, at: usize, ask: &Ask, within: Duration) -> Result<Answer, Fault> {
         let request = self.request(at, ask).map_err(Fault::NotSent)?;
-        let exchange = async { Answer::read(self.carrier.send(request).await?).await };
+        let exchange = async {
+            let response = self.carrier.send(request).await;
+            self.addresses.note_attempt(at, !matches!(response, Err(Fault::NotSent(_))));
+            Answer::read(response?).await
+        };
         let late = |_| Err(Fault::Lost(format!("no answer within {} ms", within.as_millis())));
         tokio::time::timeout(within, exchange).await.unwrap_or_else(late)
     }

@@ -23,6 +23,9 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// For a client that fails fast. It ends before a silent address is given up, which would leave
+/// open whether the request was sent.
+const FAST_CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 const ATTEMPT_MOST: Duration = Duration::from_secs(10);
 /// Stands for the address of a node in this process. The name is never looked up.
 const IN_PROCESS: &str = "http://in-process.invalid";
@@ -39,13 +42,25 @@ pub struct Builder {
     ca_file: Option<PathBuf>,
     timeout: Duration,
     strings: Strings,
+    starts_without_node: bool,
+    fails_fast: bool,
 }
 
 impl Builder {
     pub(crate) fn new(url: &str) -> Self {
         let (url, strings) = (url.into(), Strings::default());
         let (token, token_file, ca_file) = Default::default();
-        Self { url, service: None, token, token_file, ca_file, timeout: TIMEOUT, strings }
+        Self {
+            url,
+            service: None,
+            token,
+            token_file,
+            ca_file,
+            timeout: TIMEOUT,
+            strings,
+            starts_without_node: false,
+            fails_fast: false,
+        }
     }
 
     pub(crate) fn in_process(service: Carrier) -> Self {
@@ -86,6 +101,23 @@ impl Builder {
         self
     }
 
+    /// Whether `start` of a worker of sagas succeeds while the node is down. The worker then
+    /// connects and stores its sagas in the background. Default false: `start` fails.
+    pub fn start_without_node(mut self, starts: bool) -> Self {
+        self.starts_without_node = starts;
+        self
+    }
+
+    /// Whether calls fail at once with [`Error::Unreachable`] while the node is known to be down,
+    /// which means that the last attempt at every address has failed to connect. One call a second
+    /// is let through, to find out whether the node is back. Default false.
+    ///
+    /// Commits, aborts, workers and calls that may have reached the node keep their retries.
+    pub fn fail_fast(mut self, fails_fast: bool) -> Self {
+        self.fails_fast = fails_fast;
+        self
+    }
+
     /// Creates the client. It does not connect, so the node may be down.
     ///
     /// # Errors
@@ -110,12 +142,21 @@ impl Builder {
         let token = crate::connection::http::Token::new(self.token, self.token_file)?;
         let carrier = match self.service {
             Some(service) => service,
+            None if self.fails_fast => {
+                Carrier::network(connector_within(self.ca_file, FAST_CONNECT_TIMEOUT)?)
+            }
             None => Carrier::network(connector(self.ca_file)?),
         };
-        let transport = Transport::new(carrier, bases, token);
-        let (timeout, strings) = (self.timeout, self.strings);
-        let labels = Labels::new();
-        Ok(Link { transport, timeout, headers: HeaderMap::new(), reason: None, strings, labels })
+        Ok(Link {
+            transport: Transport::new(carrier, bases, token, self.fails_fast),
+            timeout: self.timeout,
+            headers: HeaderMap::new(),
+            reason: None,
+            strings: self.strings,
+            labels: Labels::new(),
+            starts_without_node: self.starts_without_node,
+            keeps_retries: false,
+        })
     }
 }
 
@@ -157,9 +198,18 @@ pub(crate) struct Link {
     pub strings: Strings,
     /// The labels of the transactions that are begun.
     pub labels: Labels,
+    #[cfg_attr(not(feature = "worker"), allow(dead_code))]
+    pub starts_without_node: bool,
+    /// Whether its calls are exempt from [`Builder::fail_fast`].
+    pub keeps_retries: bool,
 }
 
 impl Link {
+    /// The same link for calls that must not fail fast, because they finish work that has begun.
+    pub fn with_retries(&self) -> Self {
+        Self { keeps_retries: true, ..self.clone() }
+    }
+
     pub async fn read<T: DeserializeOwned>(&self, path: String) -> Result<T, Error> {
         self.parsed(self.call(Method::GET, path, None, self.timeout).await)
     }
@@ -231,7 +281,7 @@ impl Link {
 
     async fn send(&self, ask: Ask) -> Call {
         let ask = ask.with_headers(self.headers.clone()).because(self.reason.clone());
-        self.transport.call(&ask).await
+        self.transport.call(&ask.keeping_retries(self.keeps_retries)).await
     }
 
     /// The maximum time for one attempt of a request that is answered at once.
@@ -247,6 +297,14 @@ impl Link {
     /// Whether the error is that of a node in this process that has ended. It does not come back.
     pub fn is_closed(&self, error: &Error) -> bool {
         matches!(error, Error::Unreachable { .. }) && !self.transport.carrier.can_reconnect()
+    }
+
+    /// Whether the error means that the node is down, busy or failing, and may come back.
+    pub fn is_node_away(&self, error: &Error) -> bool {
+        let is_silent = matches!(error, Error::Unreachable { .. } | Error::NoAnswer { .. });
+        let is_failing =
+            matches!(error, Error::Busy(_) | Error::Broken(_) | Error::NotHandfast { .. });
+        (is_silent || is_failing) && !self.is_closed(error)
     }
 
     pub fn parsed<T: DeserializeOwned>(&self, call: Call) -> Result<T, Error> {
@@ -290,9 +348,13 @@ impl Link {
 
 /// Connects to any host.
 pub(crate) fn connector(ca_file: Option<PathBuf>) -> Result<Connector, Error> {
+    connector_within(ca_file, CONNECT_TIMEOUT)
+}
+
+fn connector_within(ca_file: Option<PathBuf>, timeout: Duration) -> Result<Connector, Error> {
     let tls = tls(ca_file)?;
     let mut http = HttpConnector::new();
-    http.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    http.set_connect_timeout(Some(timeout));
     http.set_nodelay(true);
     http.enforce_http(false);
     Ok(tls.https_or_http().enable_http1().wrap_connector(http))

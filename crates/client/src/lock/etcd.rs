@@ -101,7 +101,7 @@ impl Etcd {
         let carrier = Carrier::network(connector(ca_file)?);
         let member = |url: A| {
             let base = address(url.as_ref())?;
-            Ok(Transport::new(carrier.clone(), vec![base], None))
+            Ok(Transport::new(carrier.clone(), vec![base], None, false))
         };
         let members: Vec<_> = members.into_iter().map(member).collect::<Result<_, Error>>()?;
         if members.is_empty() {

@@ -62,7 +62,10 @@ impl Node {
                     let backoff =
                         failing.get_or_insert_with(|| Backoff::polling().within(self.link.timeout));
                     let may_pass = matches!(error, Error::Unreachable { .. } | Error::Busy(_));
+                    let fails_fast =
+                        !unanswered.may_be_granted && self.link.transport.is_failing_fast();
                     if !(is_lost || may_pass)
+                        || fails_fast
                         || self.link.is_closed(&error)
                         || !backoff.wait().await
                     {
@@ -137,7 +140,9 @@ impl LockSystem for Node {
             let names = leases.iter().map(|(_, lease)| (*lease).into()).collect();
             let body = json(&RenewLeases { leases: names, ttl_ms: None });
             let path = "/v1/leases:renew".into();
-            let call = self.link.call(Method::POST, path, Some(body), Duration::ZERO).await;
+            // A renewal that failed fast could lose its lease after the node is back.
+            let link = self.link.with_retries();
+            let call = link.call(Method::POST, path, Some(body), Duration::ZERO).await;
             let RenewedLeases { renewed, lost } = self.link.parsed(call)?;
             let result = |lease: &str| match (renewed.get(lease), lost.get(lease)) {
                 (Some(ttl_ms), _) => Ok(Duration::from_millis(*ttl_ms)),
@@ -174,7 +179,8 @@ impl Drop for Unanswered<'_> {
         let (node, wanted) = (self.node.clone(), self.wanted.clone());
         runtime.spawn(async move {
             // The same request gets the same lease.
-            let call = node.link.transport.call(&node.ask(&wanted, Duration::ZERO)).await;
+            let ask = node.ask(&wanted, Duration::ZERO).keeping_retries(true);
+            let call = node.link.transport.call(&ask).await;
             if let Ok(Lease { lease, .. }) = node.link.parsed(call) {
                 drop(node.let_go(&lease).await);
             }

@@ -402,7 +402,8 @@ impl Handfast {
     where
         T: serde::de::DeserializeOwned,
     {
-        self.link.parsed(self.tell(path, body, Duration::ZERO).await)
+        let call = self.link.call_within(Method::POST, path, Some(body), Duration::ZERO).await;
+        self.link.parsed(call)
     }
 
     async fn send_bulk(&self, verb: &str, body: Bytes) -> Result<BulkDone, Error> {
@@ -417,8 +418,9 @@ impl Handfast {
             .parsed(self.link.call_once(Method::POST, path, Some(body), self.link.timeout).await)
     }
 
+    /// Sends a decision about a transaction that has begun, so it never fails fast.
     pub(crate) async fn tell(&self, path: String, body: Bytes, own: Duration) -> http::Call {
-        self.link.call_within(Method::POST, path, Some(body), own).await
+        self.link.with_retries().call_within(Method::POST, path, Some(body), own).await
     }
 }
 

@@ -2,20 +2,16 @@
 
 use std::{pin::pin, sync::Arc, thread, time::Duration};
 
-use tokio::{
-    runtime,
-    sync::oneshot,
-    time::{sleep, timeout},
-};
+use tokio::{runtime, sync::oneshot, task::JoinHandle, time::timeout};
 
 use super::{
     Saga,
     declaration::Declaration,
     held::LEASES_MAX,
-    polls::{PAUSE, Phase, Poller},
+    polls::{Phase, Poller},
     register::{await_decided_runs, register},
 };
-use crate::{Error, Handfast};
+use crate::{Error, Handfast, connection::backoff::Backoff};
 
 const CONCURRENCY: usize = 64;
 /// How long [`Worker::stop`] works on the undos and deliveries of decided runs.
@@ -99,12 +95,30 @@ impl WorkerBuilder {
     /// missing definitions, which needs the role `operate`. The functions then run as tasks of the
     /// current runtime, and the worker outlives a node that is down.
     ///
+    /// If the client has [`start_without_node`](crate::Builder::start_without_node) and the node is
+    /// down, all that is done in the background. A refusal then [ends](Worker::ended) the worker.
+    ///
     /// # Errors
     /// The worker has not started.
     pub async fn start(self) -> Result<Worker, WorkerError> {
         let poller = self.checked()?;
-        register(&poller).await?;
-        Worker::spawn(poller)
+        if !poller.client.link.starts_without_node {
+            register(&poller).await?;
+            return Worker::spawn(poller.into(), None);
+        }
+        // Mistakes in the program must not wait for the node.
+        poller.sagas.iter().try_for_each(|saga| saga.validate())?;
+        let poller = Arc::new(poller);
+        let registration = match register_if_ready(&poller).await {
+            Ok(()) => None,
+            Err(WorkerError::Client(error)) if poller.client.link.is_node_away(&error) => {
+                poller.note_away(&error);
+                // The pools of the steps' databases belong to this runtime.
+                Some(tokio::spawn(register_unless_stopped(Arc::clone(&poller))))
+            }
+            Err(error) => return Err(error),
+        };
+        Worker::spawn(poller, registration)
     }
 
     /// As [`start`](Self::start), but waits for a node that is down, and works until `shutdown` is
@@ -146,7 +160,7 @@ impl WorkerBuilder {
             registered = register_when_reachable(&poller) => registered?,
             () = &mut shutdown => return Ok(None),
         }
-        let worker = Worker::spawn(poller)?;
+        let worker = Worker::spawn(poller.into(), None)?;
         tokio::select! {
             () = worker.ended() => {}
             () = shutdown => {}
@@ -182,23 +196,37 @@ impl WorkerBuilder {
     }
 }
 
+/// Does not wait for a node that is down or recovers.
+async fn register_if_ready(poller: &Poller) -> Result<(), WorkerError> {
+    match poller.client.with_timeout(Duration::ZERO).ready().await {
+        Err(error) if poller.client.link.is_node_away(&error) => Err(error.into()),
+        _ => register(poller).await,
+    }
+}
+
+/// Returns false if the worker was stopped first.
+async fn register_unless_stopped(poller: Arc<Poller>) -> Result<bool, WorkerError> {
+    tokio::select! {
+        registered = register_when_reachable(&poller) => registered.map(|()| true),
+        () = poller.reached(Phase::Draining) => Ok(false),
+    }
+}
+
 async fn register_when_reachable(poller: &Poller) -> Result<(), WorkerError> {
+    let mut backoff = Backoff::polling();
     loop {
         match register(poller).await {
-            Err(WorkerError::Client(error)) if is_node_away(&poller.client, &error) => {
+            Err(WorkerError::Client(error)) if poller.client.link.is_node_away(&error) => {
                 poller.note_away(&error);
             }
             registered => return registered,
         }
-        sleep(PAUSE).await;
+        backoff.wait().await;
     }
 }
 
-fn is_node_away(client: &Handfast, error: &Error) -> bool {
-    let is_silent = matches!(error, Error::Unreachable { .. } | Error::NoAnswer { .. });
-    let is_failing = matches!(error, Error::Busy(_) | Error::Broken(_) | Error::NotHandfast { .. });
-    (is_silent || is_failing) && !client.link.is_closed(error)
-}
+/// The task of [`register_unless_stopped`].
+type Registration = JoinHandle<Result<bool, WorkerError>>;
 
 /// A running worker. If it is dropped, it takes no more calls, and ends in the background.
 #[must_use = "a worker stops when it is dropped"]
@@ -211,11 +239,11 @@ pub struct Worker {
 struct EndOnDrop(Arc<Poller>);
 
 impl Worker {
-    fn spawn(poller: Poller) -> Result<Self, WorkerError> {
-        let (poller, (sender, result)) = (Arc::new(poller), oneshot::channel());
+    fn spawn(poller: Arc<Poller>, registration: Option<Registration>) -> Result<Self, WorkerError> {
+        let (sender, result) = oneshot::channel();
         let own = EndOnDrop(Arc::clone(&poller));
         thread::Builder::new().name("handfast-worker".into()).spawn(move || {
-            let _ = sender.send(own.work());
+            let _ = sender.send(own.work(registration));
         })?;
         tracing::info!(worker = poller.name, "the worker has started");
         Ok(Self { poller, result })
@@ -244,7 +272,8 @@ impl Worker {
     }
 
     /// For a liveness probe: whether the worker has not ended, and has a place that no function
-    /// holds beyond its timeout. It does not depend on the node.
+    /// holds beyond its timeout. It does not depend on the node, so it is also the readiness probe
+    /// of an application that stays in service while the node is down.
     pub fn is_healthy(&self) -> bool {
         let calls = &self.poller.calls;
         self.poller.phase() < Phase::Ended && calls.overdue() < calls.capacity
@@ -269,12 +298,26 @@ impl Drop for Worker {
 }
 
 impl EndOnDrop {
-    fn work(self) -> Result<(), WorkerError> {
+    fn work(self, registration: Option<Registration>) -> Result<(), WorkerError> {
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-        let ended = runtime.block_on(self.0.work());
+        let ended = runtime.block_on(self.work_once_registered(registration));
         // A lookup of the node's name may still run.
         runtime.shutdown_background();
         ended.inspect_err(|error| tracing::error!(%error, "the worker has ended"))
+    }
+
+    async fn work_once_registered(
+        &self,
+        registration: Option<Registration>,
+    ) -> Result<(), WorkerError> {
+        let is_registered = match registration {
+            None => true,
+            Some(task) => task.await.map_err(|error| match error.is_cancelled() {
+                true => WorkerError::RuntimeEnded,
+                false => std::io::Error::other(error).into(),
+            })??,
+        };
+        if is_registered { self.0.work().await } else { Ok(()) }
     }
 }
 

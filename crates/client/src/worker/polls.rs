@@ -40,7 +40,7 @@ const POLL_WAIT_MS: u64 = 2_500;
 /// After a response that is this late, there is still time to renew a lease of 10 s.
 const POLL_WITHIN: Duration = Duration::from_secs(5);
 /// The longest pause after a failed request.
-pub(super) const PAUSE: Duration = Duration::from_millis(200);
+const PAUSE: Duration = Duration::from_millis(200);
 /// How long a stopping worker waits for functions that it has cancelled, and for their results.
 const CANCELLED_WITHIN: Duration = Duration::from_secs(10);
 /// How long it tries to report results once all functions have returned.

@@ -4,7 +4,7 @@ use std::{
     future::pending,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -24,12 +24,16 @@ const SLOW: Duration = Duration::from_millis(500);
 const PROBE_WITHIN: Duration = Duration::from_millis(1_500);
 /// The least time between two probes of an address, however many calls wait for it.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
+/// While the node is down, a client that fails fast lets one call through in this time.
+const TRIAL_EVERY: Duration = Duration::from_secs(1);
 
 /// At least one address. An address is named by its index.
 pub(crate) struct Addresses {
     all: Vec<Address>,
     /// Where the next call begins.
     current: AtomicUsize,
+    /// When the next call may find out whether a node that is down is back.
+    next_trial: Mutex<Instant>,
 }
 
 struct Address {
@@ -38,6 +42,8 @@ struct Address {
     next_probe: Mutex<Instant>,
     /// Changes when a probe gets no answer.
     silent: watch::Sender<()>,
+    /// Whether the last attempt has failed to connect.
+    is_down: AtomicBool,
 }
 
 impl Addresses {
@@ -46,8 +52,13 @@ impl Addresses {
             base,
             next_probe: Mutex::new(Instant::now()),
             silent: watch::Sender::new(()),
+            is_down: AtomicBool::new(false),
         };
-        Self { all: bases.into_iter().map(address).collect(), current: AtomicUsize::new(0) }
+        Self {
+            all: bases.into_iter().map(address).collect(),
+            current: AtomicUsize::new(0),
+            next_trial: Mutex::new(Instant::now()),
+        }
     }
 
     pub fn count(&self) -> usize {
@@ -78,6 +89,30 @@ impl Addresses {
         let next = (at + 1) % self.all.len();
         let _ = self.current.compare_exchange(at, next, Relaxed, Relaxed);
         next
+    }
+
+    /// Records whether an attempt has got a connection.
+    pub fn note_attempt(&self, at: usize, has_connected: bool) {
+        let was_down = self.all[at].is_down.swap(!has_connected, Relaxed);
+        if !was_down && !has_connected {
+            *self.next_trial.lock() = Instant::now() + TRIAL_EVERY;
+        }
+    }
+
+    /// Whether the last attempt at every address has failed to connect.
+    pub fn are_all_down(&self) -> bool {
+        self.all.iter().all(|address| address.is_down.load(Relaxed))
+    }
+
+    /// Whether it is the caller's turn to try a node that is down.
+    pub fn take_trial(&self) -> bool {
+        let now = Instant::now();
+        let mut next_trial = self.next_trial.lock();
+        let is_due = now >= *next_trial;
+        if is_due {
+            *next_trial = now + TRIAL_EVERY;
+        }
+        is_due
     }
 }
 

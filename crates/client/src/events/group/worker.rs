@@ -33,7 +33,7 @@ use crate::{
     connection::backoff::{Backoff, jitter},
     lock::{clock, new_owner},
     transactions::transaction::ms,
-    wire::{EventFailed, EventsDone, TakeEvents, TakenEvent, TakenEvents, Upcast},
+    wire::{EventFailed, EventsDone, GroupSettings, TakeEvents, TakenEvent, TakenEvents, Upcast},
 };
 
 /// How long one request waits for events. Some proxies cut requests after a minute or sooner.
@@ -52,6 +52,9 @@ pub struct Worker {
     parallel: usize,
     lease: Duration,
     upcast: Upcast,
+    /// The settings with which it creates its group, if it does.
+    settings: Option<GroupSettings>,
+    is_node_away: AtomicBool,
 }
 
 /// What became of an event.
@@ -77,12 +80,14 @@ impl Worker {
     pub(super) fn new(group: Group, name: String) -> Self {
         let name = if name.is_empty() { new_owner() } else { name };
         Self {
-            group,
+            group: Group { link: group.link.with_retries(), ..group },
             name,
             batch: 100,
             parallel: 16,
             lease: Duration::from_secs(30),
             upcast: Upcast::Latest,
+            settings: None,
+            is_node_away: AtomicBool::new(false),
         }
     }
 
@@ -111,6 +116,13 @@ impl Worker {
         self
     }
 
+    /// [Creates](Group::create) the group before it takes events. Unlike that call, it waits for a
+    /// node that is down.
+    pub fn create_group(mut self, settings: &GroupSettings) -> Self {
+        self.settings = Some(settings.clone());
+        self
+    }
+
     /// Handles events until the process gets SIGINT or SIGTERM. It then finishes those that it has
     /// begun, and gives the others back.
     ///
@@ -135,13 +147,21 @@ impl Worker {
     /// futures of `handler` are dropped.
     ///
     /// # Errors
-    /// The node refuses the worker: there is no such group, or the token is wrong. Or it is a node
-    /// in this process, and has ended.
+    /// The node refuses the worker: there is no such group, it has other settings, or the token is
+    /// wrong. Or it is a node in this process, and has ended.
     pub async fn run_until<E: Display>(
         self,
         end: impl Future<Output = ()>,
         handler: impl AsyncFn(TakenEvent) -> Result<(), E>,
     ) -> Result<(), Error> {
+        let mut end = pin!(end.fuse());
+        if let Some(settings) = &self.settings {
+            tokio::select! {
+                biased;
+                () = &mut end => return Ok(()),
+                created = self.create_when_reachable(settings) => created?,
+            }
+        }
         let run = Arc::new(Run {
             places: Arc::new(Semaphore::new(self.parallel)),
             worker: self,
@@ -149,7 +169,7 @@ impl Worker {
             asking: Mutex::default(),
             is_ending: AtomicBool::new(false),
         });
-        let (mut end, mut taking) = (pin!(end.fuse()), pin!(Fuse::terminated()));
+        let mut taking = pin!(Fuse::terminated());
         let mut leases = FuturesUnordered::new();
         let mut result = loop {
             if taking.is_terminated() {
@@ -180,6 +200,23 @@ impl Worker {
         join(rest, run.give_back()).await.0
     }
 
+    async fn create_when_reachable(&self, settings: &GroupSettings) -> Result<(), Error> {
+        let mut backoff = Backoff::polling();
+        loop {
+            match self.group.create(settings).await {
+                Err(error) if self.group.link.is_node_away(&error) => self.note_away(&error),
+                created => return created.map(drop),
+            }
+            backoff.wait().await;
+        }
+    }
+
+    fn note_away(&self, why: &Error) {
+        if !self.is_node_away.swap(true, Relaxed) {
+            tracing::warn!(group = self.group.name, %why, "the consumer waits for the node");
+        }
+    }
+
     /// Takes events. Without `wait`, it makes one attempt.
     async fn ask(&self, request: String, wait: Duration) -> Result<TakenEvents, Error> {
         let take = TakeEvents {
@@ -205,6 +242,7 @@ impl<E: Display, F: AsyncFn(TakenEvent) -> Result<(), E>> Run<F> {
             let sent = clock::now();
             match self.worker.ask(request, WAIT).await {
                 Ok(mut taken) => {
+                    self.worker.is_node_away.store(false, Relaxed);
                     let sent = self.freshen(&mut taken, sent).await;
                     self.asking.lock().take();
                     if !taken.events.is_empty() {
@@ -213,7 +251,10 @@ impl<E: Display, F: AsyncFn(TakenEvent) -> Result<(), E>> Run<F> {
                 }
                 Err(error) if self.worker.group.link.is_closed(&error) => return Err(error),
                 // The same request gets events whose answer was lost.
-                Err(error) if may_pass(&error) => _ = Backoff::steady(PAUSE).wait().await,
+                Err(error) if may_pass(&error) => {
+                    self.worker.note_away(&error);
+                    Backoff::steady(PAUSE).wait().await;
+                }
                 Err(error) => return Err(error),
             }
         }
