@@ -43,6 +43,12 @@ pub mod join;
 mod key;
 pub mod lock;
 mod operations;
+#[cfg(any(
+    feature = "barrier-sqlx-mysql",
+    feature = "barrier-sqlx-postgres",
+    feature = "barrier-tokio-postgres"
+))]
+pub mod outbox;
 #[cfg(feature = "participant")]
 pub mod participant;
 #[cfg(any(

@@ -48,6 +48,12 @@ mod declaration;
 mod failure;
 mod handle;
 mod held;
+#[cfg(any(
+    feature = "barrier-sqlx-mysql",
+    feature = "barrier-sqlx-postgres",
+    feature = "barrier-tokio-postgres"
+))]
+mod outbox;
 mod polls;
 mod protocol;
 mod register;
