@@ -11,7 +11,7 @@ from alembic.autogenerate import compare_metadata
 from alembic.migration import MigrationContext
 
 import handfast.alembic
-from handfast import Branches, ReadModel, barrier, fence, sql
+from handfast import Branches, ReadModel, barrier, fence, outbox_table, sql
 
 PAGE = Path(__file__).parents[3] / "docs/reference/python.md"
 
@@ -43,6 +43,7 @@ def test_alembic_proposes_to_drop_only_the_applications_tables(hf, database):
     with engine.begin() as connection:
         barrier.install(connection)
         fence.install(connection)
+        outbox_table.install(connection)
 
     def changed(**options):
         with engine.connect() as connection:

@@ -40,6 +40,7 @@ from .saga import Saga
 from .template import Template, TemplateWarning, literal
 from .transaction import AsyncOutbox, AsyncTransaction, Outbox, Transaction
 from .wire import StepLimit
+from .with_commit import AsyncWithCommit, WithCommit
 from .worker import AsyncWorker, Worker
 
 __all__ = [
@@ -56,6 +57,7 @@ __all__ = [
     "AsyncRun",
     "AsyncSnapshot",
     "AsyncTransaction",
+    "AsyncWithCommit",
     "AsyncWorker",
     "BadRequest",
     "Branches",
@@ -103,6 +105,7 @@ __all__ = [
     "Transaction",
     "Unknown",
     "Unreachable",
+    "WithCommit",
     "Worker",
     "current_cancellation",
     "literal",

@@ -13,6 +13,8 @@ TABLES = frozenset(
         "handfast_fence",
         "handfast_marker",
         "handfast_marker_steps",
+        "handfast_outbox",
+        "handfast_outbox_owner",
         "handfast_projection",
     }
 )

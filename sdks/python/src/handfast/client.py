@@ -23,7 +23,7 @@ from ._client.run_list import RunList
 from ._fields.keywords import check_attempts
 from ._fields.labels import Labels
 from ._io import BlockingIo, block, block_until_cancelled
-from ._link import test_mode
+from ._link import start_up, test_mode
 from ._link.client_bases import BlockingClient
 from ._link.node_calls import link_to, millis, present
 from ._link.session_leases import Leases
@@ -37,8 +37,9 @@ from .joining import Joined, require_kind
 from .lock import Lock
 from .outcome import Committed
 from .run import Run
-from .saga import Saga
+from .saga import Duration, Saga
 from .transaction import Outbox, Transaction
+from .with_commit import WithCommit
 from .worker import Options, Worker
 
 if TYPE_CHECKING:
@@ -58,6 +59,10 @@ class Handfast(BlockingClient):
     or `Unknown`. A `token` that is a `Path` is read for each request.
 
     With `literal_strings`, `{{` in a plain string is text, and only a `Template` is a template.
+
+    With `start_without_node`, a worker's `start`, `Steps.register` and a group's `create` return
+    although the node is down, and finish in the background. With `fail_fast`, a call raises
+    `Unreachable` at once while no address takes connections; commits and aborts are still retried.
     """
 
     def __init__(
@@ -68,8 +73,12 @@ class Handfast(BlockingClient):
         ca_file: str | os.PathLike[str] | None = None,
         timeout: float = 10,
         literal_strings: bool = False,
+        start_without_node: bool = False,
+        fail_fast: bool = False,
     ) -> None:
         self._link = link_to(BlockingIo, url, token, ca_file, timeout, literal_strings)
+        self._link.start_without_node = start_without_node
+        self._link.fail_fast = fail_fast
         self._leases = Leases(self._link)
 
     def transaction(
@@ -130,6 +139,15 @@ class Handfast(BlockingClient):
         They can join it for `keep` seconds, and then read for as long as the block runs.
         """
         return Snapshot(self._link, resources, keep)
+
+    def with_commit(self, db: Any) -> WithCommit:
+        """Starts, signals, cancels and delivers with the commit of your own transaction on `db`.
+
+        Each is one `INSERT` into the outbox table, which works while the node is down. `db` is a
+        session or connection of SQLAlchemy, Django, psycopg, PyMySQL or mysqlclient, or the alias
+        of a Django database.
+        """
+        return WithCommit(self._link, db)
 
     def outbox(
         self,
@@ -201,6 +219,7 @@ class Handfast(BlockingClient):
         gid: str | None = None,
         *,
         within: float | None = None,
+        delay: Duration | None = None,
         labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
@@ -209,9 +228,10 @@ class Handfast(BlockingClient):
 
         A `Saga` runs with its own version, and a name with the last one. `within` is 60, but a
         `Saga` in workers is awaited without limit, also through its waits and the node's restarts.
+        With `delay`, the run is queued for that time before it begins.
         """
         warn_of_start(name)
-        fields = {"gid": gid, "input": input, "labels": labels, **fields}
+        fields = {"gid": gid, "input": input, "labels": labels, "delay": delay, **fields}
         return block_until_cancelled(
             outcome.run_to_commit(self._link, name, within, traceparent, **fields)
         )
@@ -237,6 +257,7 @@ class Handfast(BlockingClient):
         input: Any = None,
         gid: str | None = None,
         *,
+        delay: Duration | None = None,
         labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
@@ -246,7 +267,8 @@ class Handfast(BlockingClient):
         The run is no part of a block around this call: for that, use `tx.start_saga`.
         """
         warn_of_start(name)
-        fields = {"gid": gid, "input": input, "labels": labels, **fields, "wait": "none"}
+        fields = {"gid": gid, "input": input, "labels": labels, "delay": delay, **fields}
+        fields["wait"] = "none"
         seen = block(outcome.run_saga(self._link, name, 0, traceparent, **fields))
         return Run(self._link, outcome.unless_aborted(seen))
 
@@ -349,7 +371,8 @@ class Handfast(BlockingClient):
         return entries(self._link, filters)
 
     def close(self) -> None:
-        """Closes the connections."""
+        """Closes the connections, and gives up what `start_without_node` has left to do."""
+        start_up.cancel_deferred(self._link)
         block(self._leases.here().close())
         block(self._link.io.close())
 

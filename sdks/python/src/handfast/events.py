@@ -211,7 +211,8 @@ async def _append(
     body = json.dumps({"events": [event.wire() for event in events], **fields}).encode()
     backoff, may_have_acted = Backoff(0.025, 1, link.timeout), False
     while True:
-        call = await link.call("POST", "/v1/events:append", body, patience=backoff.left())
+        options: dict[str, Any] = {"patience": backoff.left(), "may_fail_fast": not may_have_acted}
+        call = await link.call("POST", "/v1/events:append", body, **options)
         may_have_acted |= call.may_have_acted
         try:
             done: AppendedEvents = link.parsed(Call(call.last, may_have_acted))

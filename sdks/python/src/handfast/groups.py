@@ -16,6 +16,7 @@ from . import wire
 from ._db import django_connections
 from ._db.connection import blocking, handled
 from ._io import Backoff, block
+from ._link import start_up
 from ._link.client_bases import AsyncClient, BlockingClient
 from ._link.lease_renewal import Renewal, may_pass
 from ._link.node_calls import Link, escape, millis, present
@@ -77,7 +78,11 @@ class Group:
         self._link, self._path = hf._link, f"/v1/groups/{escape(name)}"
 
     def create(self, **settings: Unpack[Settings]) -> None:
-        """Creates the group. This is safe to repeat, but settings cannot be changed."""
+        """Creates the group. This is safe to repeat, but settings cannot be changed.
+
+        With `start_without_node`, it returns although the node is down. The group is then created
+        in the background, and `run` raises the node's refusal.
+        """
         block(_create(self._link, self._path, settings))
 
     def run(self, handler: Callable[[Event], object], **options: Unpack[WorkerOptions]) -> None:
@@ -114,7 +119,15 @@ class AsyncGroup:
 
 async def _create(link: Link, path: str, settings: Settings) -> None:
     body = {"from" if name == "start" else name: value for name, value in settings.items()}
-    await link.json("PUT", path, body)
+    await start_up.now_or_later(link, _creation_of(path), lambda way: way.json("PUT", path, body))
+
+
+def _creation_of(path: str) -> str:
+    return f"the creation of {_group_at(path)}"
+
+
+def _group_at(path: str) -> str:
+    return f"the group `{path.rpartition('/')[2]}`"
 
 
 class _Worker:
@@ -147,19 +160,30 @@ class _Worker:
         return self._stop is not None and self._stop.is_set()
 
     async def run(self) -> None:
+        creation = self._link.deferred.get(_creation_of(self._path))
         backoff, request = Backoff(0.05, 1), uuid.uuid4().hex
+        path, is_node_away = f"{self._path}:take", False
         while not self._is_ending():
-            sent, take = time.monotonic(), {**self._take, "request": request}
+            take = {**self._take, "request": request}
             try:
+                if creation:
+                    # Its thread may be slower than this one, or be left behind by a fork.
+                    await creation.work(self._link)
+                    creation = None
+                sent = time.monotonic()
                 taken: wire.TakenEvents = await self._link.json(
-                    "POST", f"{self._path}:take", take, node_wait_seconds=self._wait
+                    "POST", path, take, node_wait_seconds=self._wait, may_fail_fast=False
                 )
             except (HandfastError, Unknown) as error:
                 if not may_pass(error):
                     raise
+                if not is_node_away:
+                    _log.warning("%s waits for the node: %s", _group_at(self._path), error)
+                is_node_away = True
                 # The same request gets the events whose answer was lost.
                 await backoff.wait(self._link.io)
                 continue
+            is_node_away = False
             backoff.reset()
             request = uuid.uuid4().hex
             if taken.get("events"):
@@ -225,7 +249,7 @@ class _Worker:
         backoff = Backoff(0.05, 1)
         while True:
             try:
-                await self._link.json("POST", f"{self._path}:{verb}", body)
+                await self._link.json("POST", f"{self._path}:{verb}", body, may_fail_fast=False)
                 return
             except (HandfastError, Unknown) as error:
                 if isinstance(error, ProblemError) and error.code == "events_lease_lost":

@@ -95,11 +95,13 @@ class _Lease:
             self._why_lost = _ENDS["lost"] + self._trouble
         return self._why_lost
 
-    async def _ask(self, wait: float) -> Lease:
+    async def _ask(self, wait: float, *, may_fail_fast: bool = False) -> Lease:
         body = {**self._request, "wait_ms": wait_millis(wait)}
         link, path = self._link, f"/v1/locks/{escape(self.name)}:acquire"
         attempt = wait + min(max(link.timeout, 1), 10)
-        lease: Lease = await link.json("POST", path, body, attempt=attempt, patience=0, once=True)
+        lease: Lease = await link.json(
+            "POST", path, body, attempt=attempt, patience=0, once=True, may_fail_fast=may_fail_fast
+        )
         return lease
 
     async def _acquire(self) -> None:
@@ -108,17 +110,21 @@ class _Lease:
             raise RuntimeError("this lock was used already: call `lock` again")
         self._was_entered = True
         end, failing = _now() + self._wait, None
+        may_be_granted = False
         while True:
             sent = _now()
             wait = min(max(end - sent, 0), _WAIT_MAX)
             try:
-                lease = await self._ask(wait)
+                lease = await self._ask(wait, may_fail_fast=not may_be_granted)
                 break
             except LockHeld:
                 if wait < _WAIT_MAX:
                     raise
                 failing = None
             except (Unknown, Unreachable, Busy) as error:
+                may_be_granted |= isinstance(error, Unknown)
+                if self._link.is_failing_fast and not may_be_granted:
+                    raise
                 failing = failing or Backoff(0.02, 1, self._link.timeout)
                 if await failing.wait(self._link.io):
                     continue

@@ -13,7 +13,7 @@ from typing import Any, TypeVar, cast, overload
 
 from . import json, wire
 from ._fields import keywords
-from ._fields.durations import seconds_of
+from ._fields.durations import delay_field, seconds_of
 from ._fields.labels import with_label_texts
 from ._fields.templates import DefinitionStrings, Strings
 from ._frozen import nothing
@@ -49,6 +49,7 @@ POLL_MS = 3_600_000
 SHORT_WAIT_MS = 5_000
 # How long the request that starts a saga waits for its outcome, unless the caller says otherwise.
 _RUN_SECONDS = 60
+_UNDECIDED = "it was not decided in time"
 
 _LATER_TRY = re.compile(r".+:try[0-9]+")
 _TRACEPARENT = re.compile(r"[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}")
@@ -208,9 +209,14 @@ def committed(link: Link, seen: wire.Transaction) -> Committed:
     if waiting := seen.get("waiting"):
         why = f"it waits at `{waiting[0]['branch']}`: use `start` or `start_saga`, and `wait` later"
     elif queued := seen.get("queued"):
-        locks = "`, `".join(queued["locks"])
-        why = f"it is queued for `{locks}`: use `wait` for its outcome"
+        why = f"it is queued {_queued_for(queued)}: use `wait` for its outcome"
     raise unknown(link, seen["gid"], why, seen)
+
+
+def _queued_for(queued: wire.QueuedRun) -> str:
+    if queued["locks"]:
+        return f"for `{'`, `'.join(queued['locks'])}`"
+    return "with a `delay`" if "delayed_until_ms" in queued else "in its saga's `queue`"
 
 
 def unless_aborted(seen: wire.Transaction) -> wire.Transaction:
@@ -225,21 +231,35 @@ def started(seen: wire.Transaction) -> Started:
 
 
 async def wait(
-    link: Link, gid: str, within: float, seen: wire.Transaction | None = None
+    link: Link,
+    gid: str,
+    within: float,
+    seen: wire.Transaction | None = None,
+    *,
+    may_be_absent: bool = False,
 ) -> Committed:
-    """Asks until the newest try is decided or paused, or the time is over."""
-    backoff, why = Backoff(0.02, 1, within), "it was not decided in time"
+    """Asks until the newest try is decided or paused, or the time is over.
+
+    With `may_be_absent`, the run's start may still be in an outbox table.
+    """
+    backoff, why = Backoff(0.02, 1, within), _UNDECIDED
     newest_try = gid
     while seen is None or seen["outcome"] == "unknown":
         try:
             seen = await link.json("GET", path_of(newest_try), patience=backoff.left())
+            why = _UNDECIDED
         except (Unreachable, Busy, NotHandfast) as error:
             why = str(error)
         except ProblemError as error:
-            if newest_try == gid:
+            if newest_try != gid:
+                # The next try may begin later, or have committed, so this is no failure.
+                raise unknown(link, gid, f"it was restarted as `{newest_try}`: {error}") from error
+            if not may_be_absent:
                 raise
-            # The next try may begin later, or have committed, so this is no failure.
-            raise unknown(link, gid, f"it was restarted as `{newest_try}`: {error}") from error
+            if error.code != "no_such_transaction":
+                # A `HandfastError` would say that the start has had no effect.
+                raise unknown(link, gid, str(error), seen) from error
+            why = "it has not appeared yet: its row is uncommitted, rolled back, or not yet taken"
         if seen and "restarted_as" in seen:
             newest_try = seen["restarted_as"]
             seen = None
@@ -315,7 +335,12 @@ async def run_to_commit(
     if not (isinstance(name, Saga) and name._in_workers):
         own_steps.warn_of_saga(name.name if isinstance(name, Saga) else name)
         within = _RUN_SECONDS if within is None else within
-        return committed(link, await run_saga(link, name, within, traceparent, **fields))
+        backoff = Backoff(0.05, 1, within)
+        seen = await run_saga(link, name, within, traceparent, **fields)
+        # The node responds early for a run that waits for its turn or its delay.
+        if seen.get("queued", {}).keys() & {"key", "delayed_until_ms"}:
+            return await wait(link, seen["gid"], backoff.left(), seen)
+        return committed(link, seen)
     backoff = Backoff(0.05, 1, math.inf if within is None else within)
     node_wait_seconds = min(backoff.left(), _RUN_SECONDS)
     seen = await _run_own_version(
@@ -351,6 +376,8 @@ async def _run_stored(
     refuse_rounded(fields["input"], "input")
     gid, is_made = gid_or_new(link, fields["gid"]), fields["gid"] is None
     body = {**with_label_texts(present(**fields)), "gid": gid}
+    delay = body.pop("delay", None)
+    body |= delay_field(delay)
     if test_mode.active and body.get("wait") == "none":
         test_mode.active._add_start(name, json.loads(json.dumps(body)))
         return {"gid": gid, "outcome": "unknown", "state": "running"}

@@ -12,7 +12,7 @@ from ._events.read_model_versions import Mismatch, Replaced, Row, Versions
 from ._io import Backoff, block
 from ._link.node_calls import Link, present
 from ._serving.guards import guarded_handler, one_transaction, watch_other_connections
-from .errors import BadRequest, Forbidden, NotFound
+from .errors import BadRequest, Forbidden, NotFound, Unreachable
 from .events import PAGE, Event, Filter, checked, last_position, read_page
 
 if TYPE_CHECKING:
@@ -128,6 +128,7 @@ class _Projector:
 
     async def run(self, stop: Stop | None) -> None:
         backoff, is_open = Backoff(0.02, 5), False
+        is_node_away = False
         while stop is None or not stop.is_set():
             try:
                 if not is_open:
@@ -143,11 +144,18 @@ class _Projector:
             except (BadRequest, Forbidden):
                 raise
             except Exception as error:
-                _log.exception("the read model `%s` tries again", self._row.name)
+                if not isinstance(error, Unreachable):
+                    _log.exception("the read model `%s` tries again", self._row.name)
+                elif not is_node_away:
+                    _log.warning(
+                        "the read model `%s` waits for the node: %s", self._row.name, error
+                    )
+                is_node_away = isinstance(error, Unreachable)
                 await self._report(repr(error)[:1000])
                 await backoff.wait(self._link.io)
                 is_open = False
             else:
+                is_node_away = False
                 backoff.reset()
                 if time.monotonic() >= self._reported + _TICK:
                     await self._report(None)

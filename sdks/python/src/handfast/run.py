@@ -23,6 +23,7 @@ class _Base(Started):
 
     __slots__ = ("_link",)
     _link: Link
+    _may_be_absent = False
 
     def __init__(self, link: Link, transaction: wire.Transaction) -> None:
         super().__init__(transaction)
@@ -33,7 +34,8 @@ class _Base(Started):
         return Started, (self.transaction,)
 
     async def _wait(self, timeout: float | None) -> Committed:
-        return await outcome.wait(self._link, self.gid, math.inf if timeout is None else timeout)
+        within = math.inf if timeout is None else timeout
+        return await outcome.wait(self._link, self.gid, within, may_be_absent=self._may_be_absent)
 
     async def _signal(self, name: str, data: Any) -> wire.Receipt:
         path, body = f"{outcome.path_of(self.gid)}:signal", present(name=name, data=data)

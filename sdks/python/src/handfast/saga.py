@@ -15,7 +15,7 @@ from ._fields.templates import DefinitionStrings
 from ._link.node_calls import present
 from ._sagas import losses, values
 from ._sagas.functions import OWN_PARAMETERS, Function, Source
-from ._sagas.options import check_choice, check_concurrency, merged
+from ._sagas.options import check_choice, check_concurrency, checked_queue, merged
 from .branches import Adds, Time, exact
 from .errors import BadRequest
 from .template import Template
@@ -186,6 +186,7 @@ class Saga(Adds[None]):
         on_exhausted: wire.OnExhausted | None = None,
         release_locks: wire.ReleaseLocks | None = None,
         labels: Mapping[str, str | Template] | None = None,
+        queue: Mapping[str, Template | str | int | None] | None = None,
         **fields: Any,
     ) -> None:
         """The functions run in workers, at the resource `workers` unless that names another.
@@ -196,6 +197,8 @@ class Saga(Adds[None]):
         With `on_exhausted="pause"`, a step that has used up its retries waits for an operator.
         With `release_locks="before_deliveries"`, a failing delivery keeps no lock.
         `labels` let you find runs; a `Template` there can read `input` and `gid`.
+        With `queue={"key": Template("{{input.tenant}}"), "concurrency": 5}`, only so many runs of
+        one key are under way, and the others wait their turn. Either field can be left out.
         """
         if not _NAME.fullmatch(name):
             raise ValueError("a saga's name is 1 to 64 letters, digits and . _ -")
@@ -220,6 +223,8 @@ class Saga(Adds[None]):
         self._fields = present(input=values.node_schema(schema), deadline=deadline, **fields)
         if labels:
             self._fields["labels"] = dict(labels)
+        if queue is not None:
+            self._fields["queue"] = checked_queue(queue)
         check_choice(on_exhausted, wire.OnExhausted, "`on_exhausted`")
         check_choice(release_locks, wire.ReleaseLocks, "`release_locks`")
         if defaults := present(on_exhausted=on_exhausted, release_locks=release_locks):
@@ -421,9 +426,22 @@ class Saga(Adds[None]):
         try:
             return values.write_input(self._input, value, self._library_schema)
         except _types.Misfit as misfit:
-            title = "The input does not fit the saga's type"
-            problem = {"status": 400, "code": "bad_input", "title": title, "detail": str(misfit)}
-            raise BadRequest(cast(wire.Problem, problem), 400) from misfit
+            raise _bad_input(misfit) from misfit
+
+    def _checked_input(self, value: Any) -> Any:
+        """Judges plain JSON too, for a start whose caller gets no response from the node."""
+        sent = self._write_input(value).sent
+        try:
+            _types.load(self._input, {} if sent is None else sent, "input")
+        except _types.Misfit as misfit:
+            raise _bad_input(misfit) from misfit
+        return sent
+
+
+def _bad_input(misfit: _types.Misfit) -> BadRequest:
+    title = "The input does not fit the saga's type"
+    problem = {"status": 400, "code": "bad_input", "title": title, "detail": str(misfit)}
+    return BadRequest(cast(wire.Problem, problem), 400)
 
 
 def _with_timeout(

@@ -96,7 +96,9 @@ class Worker(_Base):
     def start(self) -> None:
         """Installs the barrier, stores the definitions as `Steps.register` does, and begins.
 
-        Raises `Unreachable` if no node answers within the client's `timeout`.
+        Raises `Unreachable` if no node answers within the client's `timeout`. With the client's
+        `start_without_node`, it returns instead, and the worker connects in the background. A later
+        refusal ends the worker: it is logged, `is_healthy` turns false, and `stop` raises it.
         """
         self._dispatcher.start(None, waits_for_node=False)
 

@@ -190,7 +190,7 @@ class Leasable(Open):
         async def open_unattended() -> None:
             # The end of the block repeats it.
             with contextlib.suppress(Exception):
-                await self._send_open(link, headers)
+                await self._send_open(link, headers, may_fail_fast=False)
 
         link, headers = self._leases.here().link_for_threads, self._trace()
         secret = hashlib.sha256(f"{self.gid}/{self._owner}".encode()).hexdigest()[:32]
@@ -200,20 +200,21 @@ class Leasable(Open):
                 self._state = _State.OPENING
                 self._opening = cast("Future[None]", link.io.spawn(open_unattended()))
 
-    async def _open(self) -> None:
+    async def _open(self, *, may_fail_fast: bool = True) -> None:
         if self._opening and not self._opening.done():
             await asyncio.wrap_future(self._opening)
         if self._state is not _State.OPEN:
-            await self._send_open(self.link, self._trace())
+            await self._send_open(self.link, self._trace(), may_fail_fast=may_fail_fast)
 
-    async def _send_open(self, link: Link, headers: dict[str, str]) -> None:
+    async def _send_open(self, link: Link, headers: dict[str, str], *, may_fail_fast: bool) -> None:
         """Tasks that come together send the same request, which is safe to repeat."""
         with self._lock:
             if (leased := self._leased) is None or self._state is _State.OPEN:
                 return
             self._state = _State.OPENING
         body: wire.OpenLeased = {"owner": self._owner, "leased": self._work(leased)}
-        call = await link.call("POST", f"{self._path}:open", body, headers=headers, lean=True)
+        options: dict[str, Any] = {"headers": headers, "lean": True, "may_fail_fast": may_fail_fast}
+        call = await link.call("POST", f"{self._path}:open", body, **options)
         self._judge_lease(call)
         seen = seen_in(link, self.gid, call)
         # Errors keep the transaction, and must not show its ticket.
@@ -262,7 +263,8 @@ class Leasable(Open):
     async def _complete(self) -> None:
         await super()._complete()
         if self._state is _State.OPENING:
-            await self._open()
+            # It is part of the commit now.
+            await self._open(may_fail_fast=False)
             self._check_complete()
 
     async def finish(self) -> None:

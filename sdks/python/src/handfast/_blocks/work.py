@@ -83,7 +83,8 @@ class Work:
 
     async def _command(self, action: str, body: dict[str, Any], **options: Any) -> Call:
         """Sends `:commit` or `:abort`."""
-        return await self.link.call("POST", f"{self._path}:{action}", body, **options)
+        path = f"{self._path}:{action}"
+        return await self.link.call("POST", path, body, may_fail_fast=False, **options)
 
     async def _send(self, addition: Addition) -> Any:
         """Adds a branch, and returns its output."""

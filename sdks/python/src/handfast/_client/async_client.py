@@ -20,7 +20,7 @@ from .._blocks.retry import retry
 from .._fields.keywords import check_attempts
 from .._fields.labels import Labels
 from .._io import AsyncIo
-from .._link import test_mode
+from .._link import start_up, test_mode
 from .._link.client_bases import AsyncClient
 from .._link.node_calls import link_to, millis, present
 from .._link.session_leases import Leases
@@ -34,8 +34,9 @@ from ..joining import AsyncJoined
 from ..lock import AsyncLock
 from ..outcome import Committed
 from ..run import AsyncRun
-from ..saga import Saga
+from ..saga import Duration, Saga
 from ..transaction import AsyncOutbox, AsyncTransaction
+from ..with_commit import AsyncWithCommit
 from ..worker import AsyncWorker, Options
 from . import waiting_runs
 from .run_list import RunList
@@ -57,8 +58,12 @@ class AsyncHandfast(AsyncClient):
         ca_file: str | os.PathLike[str] | None = None,
         timeout: float = 10,
         literal_strings: bool = False,
+        start_without_node: bool = False,
+        fail_fast: bool = False,
     ) -> None:
         self._link = link_to(AsyncIo, url, token, ca_file, timeout, literal_strings)
+        self._link.start_without_node = start_without_node
+        self._link.fail_fast = fail_fast
         self._leases = Leases(self._link)
 
     def transaction(
@@ -101,6 +106,10 @@ class AsyncHandfast(AsyncClient):
     def snapshot(self, resources: Sequence[str], *, keep: float = 60) -> AsyncSnapshot:
         """As `Handfast.snapshot`."""
         return AsyncSnapshot(self._link, resources, keep)
+
+    def with_commit(self, db: Any) -> AsyncWithCommit:
+        """As `Handfast.with_commit`, for the asynchronous `db` of SQLAlchemy or psycopg."""
+        return AsyncWithCommit(self._link, db)
 
     def outbox(
         self,
@@ -162,13 +171,14 @@ class AsyncHandfast(AsyncClient):
         gid: str | None = None,
         *,
         within: float | None = None,
+        delay: Duration | None = None,
         labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Committed:
         """As `Handfast.run_saga`."""
         warn_of_start(name)
-        fields = {"gid": gid, "input": input, "labels": labels, **fields}
+        fields = {"gid": gid, "input": input, "labels": labels, "delay": delay, **fields}
         return await outcome.run_to_commit(self._link, name, within, traceparent, **fields)
 
     async def start(
@@ -192,13 +202,15 @@ class AsyncHandfast(AsyncClient):
         input: Any = None,
         gid: str | None = None,
         *,
+        delay: Duration | None = None,
         labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> AsyncRun:
         """As `Handfast.start_saga`."""
         warn_of_start(name)
-        fields = {"gid": gid, "input": input, "labels": labels, **fields, "wait": "none"}
+        fields = {"gid": gid, "input": input, "labels": labels, "delay": delay, **fields}
+        fields["wait"] = "none"
         seen = await outcome.run_saga(self._link, name, 0, traceparent, **fields)
         return AsyncRun(self._link, outcome.unless_aborted(seen))
 
@@ -288,7 +300,8 @@ class AsyncHandfast(AsyncClient):
         return async_entries(self._link, filters)
 
     async def close(self) -> None:
-        """Closes the connections."""
+        """Closes the connections, and gives up what `start_without_node` has left to do."""
+        start_up.cancel_deferred(self._link)
         await self._leases.here().close()
         await self._link.io.close()
 

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequen
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
 from typing import Any, NamedTuple, TypeVar
 
+from . import autocommit
 from .session_events import only_for_work
 from .sql import BARRIER
 
@@ -27,7 +28,6 @@ _DRIVERS = {
 }
 _VENDORS = {"postgresql": "postgres", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
 _PARAMETER = re.compile(r"\$\d+|\?")
-_IN_TRANSACTION = 1  # A flag of MySQL's protocol.
 ENDS_EARLY = (
     "the work commits together with the record that it is done: "
     "call `flush()` instead of `commit()`, and use a savepoint instead of `rollback()`"
@@ -131,6 +131,17 @@ class Db:
         """Whether the driver has begun the transaction, which most do at its first statement."""
         return await self.in_transaction()
 
+    async def driver(self) -> Any:
+        """The driver's own connection, beneath any library."""
+        return self.connection
+
+    async def commits_each_statement(self) -> bool:
+        """Whether it is certain that the next statement would be part of no transaction."""
+        return autocommit.is_certain(await self.driver())
+
+    async def flush(self) -> None:
+        """Sends the changes that an ORM holds back."""
+
     async def require_transaction(self) -> None:
         if not await self.in_transaction():
             raise RuntimeError(
@@ -186,7 +197,7 @@ def _in_transaction(driver: Any) -> bool:
     if hasattr(getattr(driver, "info", None), "transaction_status"):
         return bool(driver.info.transaction_status)
     if hasattr(driver, "server_status"):
-        return not driver.get_autocommit() or bool(driver.server_status & _IN_TRANSACTION)
+        return not driver.get_autocommit() or bool(driver.server_status & autocommit.IN_TRANSACTION)
     return not (hasattr(driver, "get_autocommit") and driver.get_autocommit())
 
 
@@ -200,6 +211,12 @@ class _Django(Db):
 
     async def has_sent(self) -> bool:
         return _in_transaction(self.connection.connection)
+
+    async def driver(self) -> Any:
+        return self.connection.connection
+
+    async def commits_each_statement(self) -> bool:
+        return not await self.in_transaction()
 
     async def for_hooks(self) -> tuple[Db, str]:
         return self, self.connection.ops.quote_name(self.connection.savepoint_ids[-1])
@@ -242,8 +259,28 @@ class _Alchemy(Db):
         return Result(rows, result.rowcount)
 
     async def in_transaction(self) -> bool:
+        return _in_transaction(await self.driver())
+
+    async def _pooled(self) -> Any:
         core = await self._core()
-        return _in_transaction(getattr(core, "sync_connection", core).connection.driver_connection)
+        return getattr(core, "sync_connection", core).connection
+
+    async def driver(self) -> Any:
+        return (await self._pooled()).driver_connection
+
+    async def commits_each_statement(self) -> bool:
+        pooled = await self._pooled()
+        driver = pooled.driver_connection
+        if hasattr(driver, "is_in_transaction"):
+            # asyncpg has no such mode. SQLAlchemy's adapter begins its transactions.
+            return bool(pooled.dbapi_connection.autocommit) and not driver.is_in_transaction()
+        return autocommit.is_certain(driver)
+
+    async def flush(self) -> None:
+        session = getattr(self.connection, "sync_session", self.connection)
+        # A listener of a flush cannot begin another.
+        if self._is_session and not session._flushing:
+            await resolved(self.connection.flush())
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:

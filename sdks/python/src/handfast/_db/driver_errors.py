@@ -18,6 +18,7 @@ _DISCONNECTS = (1053, 1927, 2006, 2013, 2055, 4031)
 _INTERRUPTS_AND_XA_ERRORS = (1317, 1399, 1400, 1440, 1969)
 # PostgreSQL lacks a procedure, which the node creates only in the database that it uses.
 _UNDEFINED_FUNCTION = "42883"
+_UNDEFINED_TABLE = ("42P01", 1146)
 
 
 def is_of_a_database(error: BaseException) -> bool:
@@ -69,6 +70,17 @@ def explain_failed_begin(error: BaseException, resource: str) -> None:
             "that the node uses."
         )
         error.args = (f"{cause}\n{error.args[0]}", *error.args[1:])
+
+
+def explain_missing_outbox(error: BaseException) -> None:
+    """Adds the cure to the message. The error keeps its type, and MySQL's number stays first."""
+    is_missing = any(_has_code(one, _UNDEFINED_TABLE) for one in _causes(error))
+    if is_missing and error.args and isinstance(message := error.args[-1], str):
+        cure = (
+            "Handfast: create the table `handfast_outbox` in this database, with the SQL that "
+            "`handfast outbox schema` prints, or with `handfast.outbox_table.install`."
+        )
+        error.args = (*error.args[:-1], f"{message}\n{cure}")
 
 
 def _has_code(error: BaseException, codes: tuple[str | int, ...]) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
@@ -54,6 +55,16 @@ def to_seconds(time: float | timedelta | str, name: str) -> float:
     if not isinstance(time, SupportsFloat) or not float(time) >= 0:
         raise ValueError(f"`{name}` is no duration: use seconds, a timedelta, or a text like 1h30m")
     return float(time)
+
+
+def delay_field(delay: float | timedelta | str | None) -> dict[str, Any]:
+    """The checked `delay` of a request that takes no template. The node reads a text itself."""
+    if delay is None:
+        return {}
+    seconds = to_seconds(delay, "delay")
+    if math.isinf(seconds):
+        raise ValueError("`delay` is infinite: give the time until the work may begin")
+    return {"delay": delay} if isinstance(delay, str) else {"delay_ms": round(seconds * 1000)}
 
 
 def parsed_ms(text: str) -> float | None:

@@ -152,6 +152,8 @@ class DefinitionStrings(Strings):
             sent["locks"] = self._texts(sent["locks"], "locks")
         if labels := sent.pop("labels", None):
             sent["labels"] = self._texts(labels, "labels")
+        if "queue" in sent:
+            sent["queue"] = self._texts(sent["queue"], "queue")
         return sent
 
     def branch(self, branch: wire.Branch) -> wire.Branch:

@@ -12,7 +12,8 @@ import math
 import os
 import ssl
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future
 from dataclasses import dataclass
 from os import PathLike
 from pathlib import Path
@@ -22,17 +23,20 @@ from urllib.parse import quote
 import httpx
 
 from .. import cancellation, json, wire
-from .._io import AsyncIo, Backoff, BlockingIo, Fault, Io, ReceivedResponse, Request
+from .._io import AsyncIo, Backoff, BlockingIo, Fault, Flow, Io, ReceivedResponse, Request
 from .._lean_http import LeanRequest
 from ..errors import HandfastError, NotHandfast, Unknown, Unreachable, error_of
 from . import test_mode
 from .bearer_token import Token
+from .outage import Outage
 
 # After this time without an answer, the node is asked whether it runs at all.
 SLOW = 0.5
 PROBE_WITHIN = 1.5
 # The least time between two probes of an address, however many calls wait for it.
 PROBE_EVERY = 1.0
+
+_KNOWN_DOWN = Fault("the node is known to be down, and the client has `fail_fast`", sent=False)
 
 _parsed_url = functools.lru_cache(maxsize=64)(httpx.URL)
 
@@ -94,6 +98,18 @@ class Call:
         return self.last.problem() if isinstance(self.last, ReceivedResponse) else None
 
 
+@dataclass(frozen=True)
+class Deferred:
+    """Work of the start-up that a thread repeats until the node is up."""
+
+    work: Callable[[Link], Flow[object]]
+    ended: Future[None]
+
+    @property
+    def has_failed(self) -> bool:
+        return self.ended.done() and not self.ended.cancelled() and bool(self.ended.exception())
+
+
 class _Next(enum.Enum):
     ENOUGH = enum.auto()
     LATER = enum.auto()
@@ -134,6 +150,11 @@ class Link:
         self.timeout = timeout
         self.at = 0
         self.literal_strings = False
+        self.start_without_node = False
+        self.fail_fast = False
+        # By the names that the log gives them.
+        self.deferred: dict[str, Deferred] = {}
+        self._outage = Outage(len(bases))
         self.ca_file: str | None = None
         # How the token's gids must begin; empty until the node has refused one.
         self.gid_prefix = ""
@@ -145,6 +166,10 @@ class Link:
     @property
     def has_token(self) -> bool:
         return self._token is not None
+
+    @property
+    def is_failing_fast(self) -> bool:
+        return self.fail_fast and self._outage.is_known
 
     def blocking_copy(self) -> Link:
         """The same way, with connections of its own that any thread can use."""
@@ -197,6 +222,7 @@ class Link:
         once: bool = False,
         reads: bool = False,
         lean: bool = False,
+        may_fail_fast: bool | None = None,
     ) -> Call:
         """Attempts a request until it is answered, or `patience` is over (0: one round).
 
@@ -204,7 +230,16 @@ class Link:
         request is sent again only while it is certain that no node has acted on it. With `reads`,
         it changes nothing, so that a lost answer leaves nothing unknown. A `body` that is a
         function is called for each attempt. With `lean`, it goes through `_lean_http`.
+
+        `may_fail_fast` says whether the client's `fail_fast` applies. By default it does not to a
+        call with its own `patience`, such as a poll, a renewal or a wait for an outcome.
         """
+        if may_fail_fast is None:
+            may_fail_fast = patience is None
+        # The test mode must raise its own error.
+        fails_fast = may_fail_fast and self.fail_fast and not test_mode.active
+        if fails_fast and not self._outage.admit_call():
+            return Call(_KNOWN_DOWN, may_have_acted=False)
         patience = self.timeout if patience is None else patience
         if attempt is None:
             attempt = min(max(self.timeout, 1), 10)
@@ -219,6 +254,7 @@ class Link:
             )
             sent = time.monotonic()
             last = await self._unless_silent(at, request, within)
+            self._outage.note(at, last)
             waited = min(node_wait_seconds, time.monotonic() - sent) if patience else 0
             node_wait_seconds -= backoff.extend(waited)
             then = _next(method, last)
@@ -233,6 +269,8 @@ class Link:
             if then is _Next.ENOUGH or (arrived and once):
                 break
             is_round_over = not moves or len(failed) == len(self.bases)
+            if fails_fast and is_round_over and not arrived and self._outage.is_known:
+                break
             # A standby does not know when another node will be back.
             is_asked = then is _Next.LATER or (len(self.bases) == 1 and then is not _Next.LOST)
             asked = last.retry_after() if is_asked and isinstance(last, ReceivedResponse) else None

@@ -20,7 +20,8 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, scoped_session
 
 from .. import wire
-from .._db.connection import _IN_TRANSACTION, _in_transaction, bind_of
+from .._db.autocommit import IN_TRANSACTION
+from .._db.connection import _in_transaction, bind_of
 from .._db.session_events import replaced
 from . import session_hooks
 from .connection_settings import Settings, read_settings, restore_settings
@@ -89,7 +90,7 @@ def _without_empty_commit(connection: Connection) -> Iterator[None]:
     def commit() -> None:
         # Only once, because `after_commit` can begin another transaction.
         del overrides["commit"]
-        if getattr(pooled.driver_connection, "server_status", _IN_TRANSACTION) & _IN_TRANSACTION:
+        if getattr(pooled.driver_connection, "server_status", IN_TRANSACTION) & IN_TRANSACTION:
             pooled.commit()
 
     # The application's listener can send a query, after which PyMySQL does not update the status.

@@ -22,6 +22,8 @@ from .._db.connection import (
 )
 from .._http import Request, Response
 from .._io import block
+from .._link import start_up
+from .._link.node_calls import Deferred, Link
 from .._sagas.functions import Function
 from .._serving import abandoned_threads, deployment
 from .._serving.call_hook import CallHook, around
@@ -89,6 +91,7 @@ class BaseSteps:
         self._around_call = around_call
         self._verifier = _verifier_of(secret)
         self._sagas: dict[str, Saga] = {}
+        self._deferred_registration: Deferred | None = None
         # Adding a listener is not safe while other threads run queries.
         watch_other_connections(database)
 
@@ -143,14 +146,29 @@ class BaseSteps:
         Raises `BadRequest` with `saga_version_taken` if one is stored with other content, and
         `MissingHandlers` if open runs need a version that is not mounted, unless `ignore` has
         it as `order@1` or `order`. Open runs of later versions are only logged and returned.
+
+        If the client has `start_without_node` and the node is down, it returns an empty list, and
+        goes on in the background. A refusal is then logged as an error, and ends `is_healthy`.
         """
-        return block(deployment.register(hf._link, [*self._sagas.values()], ignore))
+        return block(self._register(hf._link, ignore))
 
     async def register_async(
         self, hf: AsyncHandfast, *, ignore: Sequence[str] = ()
     ) -> list[OpenRuns]:
         """As `register`, for asyncio."""
-        return await deployment.register(hf._link, [*self._sagas.values()], ignore)
+        return await self._register(hf._link, ignore)
+
+    def is_healthy(self) -> bool:
+        """False once a registration in the background has failed. True while the node is down."""
+        return not (self._deferred_registration and self._deferred_registration.has_failed)
+
+    async def _register(self, link: Link, ignore: Sequence[str]) -> list[OpenRuns]:
+        sagas = [*self._sagas.values()]
+        task = f"the registration of {', '.join(f'`{saga}`' for saga in sagas)}"
+        register = functools.partial(deployment.register, sagas=sagas, ignore=ignore)
+        elsewhere = await start_up.now_or_later(link, task, register)
+        self._deferred_registration = link.deferred.get(task)
+        return elsewhere or []
 
     def _add_sagas(
         self, sagas: Sequence[Saga], routes: Sequence[str | None], *, can_await: bool = False

@@ -89,11 +89,36 @@ class Dispatcher:
                 self._health_server.enter_context(health.serving(self._health_address, checks))
             self._renewer.start(self._polls.urls, self._link.ca_file)
             self._executor.install_barriers()
-            self._register(waits_for_node)
+            may_defer = self._link.start_without_node and not waits_for_node
+            if may_defer:
+                self._register_if_node_is_up()
+            else:
+                self._register(waits_for_node)
         except BaseException:
             self._close()
             self.ended.set_result(None)
             raise
+        if may_defer and not self._is_registered:
+            start_thread(self._register_and_work, ignores_breakpoints=True)
+        else:
+            self._start_threads()
+
+    def _register_if_node_is_up(self) -> None:
+        """A node that is up refuses a wrong definition at the start, as without the option."""
+        self._link.timeout = 0
+        try:
+            self._register(waits_for_node=False)
+        except (HandfastError, Unknown) as error:
+            if not may_pass(error):
+                raise
+            self._polls.note_failure(error)
+
+    def _register_and_work(self) -> None:
+        self._end_on_error(functools.partial(self._register, waits_for_node=True))
+        # After a refusal or a stop, they only end the worker.
+        self._start_threads()
+
+    def _start_threads(self) -> None:
         for work in (self._take_calls, self._report_results):
             start_thread(functools.partial(self._end_on_error, work), ignores_breakpoints=True)
         start_thread(self._keep_time, ignores_breakpoints=True)

@@ -22,12 +22,15 @@ from .._http import Request, Response
 from .._sagas.functions import Function
 from .._steps.handlers import BaseSteps
 from ..client import Handfast
+from ..errors import BadRequest, NotFound
 from ..saga import Saga, Step
 from ..worker import Options
 from ._node import Node
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
+
+_ENDED = ("committed", "aborted", "mixed")
 
 
 @dataclass
@@ -148,18 +151,36 @@ class SagaTest:
         """Returns the run once it has ended, is stuck, or only waits. Skips the delays of retries.
 
         That moves the clock by seconds, or by minutes if an undo or delivery keeps failing.
+        A queued run only waits if its `delay` lasts, or if the run before it settles without
+        ending. Rows that are still in an outbox table are not awaited: such a run is `NotFound`.
         """
         end = time.monotonic() + timeout
         while time.monotonic() < end:
             run = self.hf.get(gid)
-            if run["state"] in ("committed", "aborted", "mixed") or run.get("stuck"):
+            if run["state"] in _ENDED or run.get("stuck"):
                 return run
             if run.get("waiting") and self._only_waits(gid):
                 return run
+            if (queued := run.get("queued")) and self._stays_queued(queued, end):
+                latest = self.hf.get(gid)
+                if latest.get("queued") == queued:
+                    return latest
             if due := [ms for one in run["branches"] if (ms := one.get("next_attempt_at_ms"))]:
                 self.node.advance(max(min(due) / 1000 - self.node.advance(0).timestamp(), 0))
             time.sleep(0.005)
         raise TimeoutError(f"`{gid}` is still at work")
+
+    def _stays_queued(self, queued: wire.QueuedRun, end: float) -> bool:
+        now_ms = self.node.advance(0).timestamp() * 1000
+        if queued.get("on_hold") or queued.get("delayed_until_ms", 0) > now_ms:
+            return True
+        if "behind" not in queued:
+            return False
+        try:
+            return self.settle(queued["behind"], end - time.monotonic())["state"] not in _ENDED
+        except (NotFound, BadRequest):
+            # The lock's holder is the owner of a lease.
+            return True
 
     def _only_waits(self, gid: str) -> bool:
         query = {"prefix": gid, "waiting": "true", "limit": 500}
