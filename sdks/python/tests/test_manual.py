@@ -92,3 +92,12 @@ def test_isolation(hf, postgres, capsys):
     for code in re.findall(r"```python\n(.*?)```", section, re.DOTALL):
         exec(code, names)
     assert (names["total"], capsys.readouterr().out) == (100, "100 0\n")
+
+
+def test_the_outbox_table(hf, postgres):
+    postgres.run("CREATE TABLE account (id text PRIMARY KEY, balance int)")
+    engine = sqlalchemy.create_engine(postgres.sqlalchemy(), poolclass=sqlalchemy.NullPool)
+    section = PAGE.read_text().split("\n## The outbox table\n")[1]
+    exec(re.search(r"```python\n(.*?)```", section, re.DOTALL)[1], {"hf": hf, "engine": engine})
+    start = '{"start":"welcome","gid":"welcome-eve","input":{"id":"eve"}}'
+    assert postgres.run("SELECT request FROM handfast_outbox") == [(start,)]
