@@ -157,8 +157,8 @@ impl Transport {
     }
 
     /// The way to the same node for another runtime. A connection is a task of the runtime that has
-    /// opened it, so a shared one would stand still whenever that runtime does. It is for a worker's
-    /// polls, so it never fails fast.
+    /// opened it, so a shared one would stand still whenever that runtime does. It is for a
+    /// worker's polls, so it never fails fast.
     #[cfg(feature = "worker")]
     pub fn with_own_connections(&self) -> Arc<Self> {
         let carrier = match &self.carrier {
