@@ -32,6 +32,13 @@ type Config struct {
 	Timeout time.Duration
 	// Transport sends the requests, for example with other certificates or with tracing.
 	Transport http.RoundTripper
+	// StartWithoutNode lets [Worker.Start], [Sagas.Register] and [Group.Create] return nil while
+	// the node is down. They then finish in the background.
+	StartWithoutNode bool
+	// FailFast makes a call fail at once with [ErrUnreachable] while the node is known to be down:
+	// the last attempt at each address got no connection. One call a second checks whether the
+	// node is back. A request that may have arrived, a commit and an abort keep their retries.
+	FailFast bool
 }
 
 // Client is a client of a node. It is safe for concurrent use.
@@ -43,11 +50,18 @@ type Client struct {
 	leases    *sessionLeases
 	// It has the name of each saga whose start inside a block has been logged.
 	warnedSagas *sync.Map
+
+	startsWithoutNode bool
+	// It has the last *setup of each consumer group, by name.
+	groupSetups sync.Map
+	// It ends the setups in the background when the client is closed.
+	lifetime    context.Context
+	endLifetime context.CancelCauseFunc
 }
 
 // New checks the settings. The client connects when it is first used.
 func New(config Config) (*Client, error) {
-	c := &Client{warnedSagas: &sync.Map{}}
+	c := &Client{warnedSagas: &sync.Map{}, startsWithoutNode: config.StartWithoutNode}
 	if config.Transport == nil {
 		// The default keeps two connections, and would open one for most concurrent requests.
 		c.ownTransport = &http.Transport{
@@ -66,13 +80,17 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, mistake("%w", err)
 	}
+	c.transport.FailsFast = config.FailFast
+	c.lifetime, c.endLifetime = context.WithCancelCause(context.Background())
 	c.leases = &sessionLeases{transport: c.transport}
 	return c, nil
 }
 
 // Close tells the node of the last transactions that databases have decided, and closes the idle
-// connections that the client has opened itself.
+// connections that the client has opened itself. A [Sagas.Register] or [Group.Create] that still
+// waits in the background gives up.
 func (c *Client) Close() {
+	c.endLifetime(errClientClosed)
 	c.leases.report()
 	if c.ownTransport != nil {
 		c.ownTransport.CloseIdleConnections()

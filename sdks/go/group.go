@@ -76,6 +76,9 @@ func (c *Client) Group(name string) *Group {
 }
 
 // Create creates the group. It is safe to repeat, but the settings cannot be changed later.
+//
+// With StartWithoutNode in the client's [Config], it goes on in the background while the node is
+// down. This client's [Group.Run] then waits for it, and returns the node's refusal.
 func (g *Group) Create(ctx context.Context, settings GroupSettings) error {
 	body, err := encoder{}.encode(settings)
 	if err != nil {
@@ -84,7 +87,18 @@ func (g *Group) Create(ctx context.Context, settings GroupSettings) error {
 	if settings.KeyTag != "" {
 		body[wire.FieldGroupSettingsKey] = object{"tag": settings.KeyTag}
 	}
-	return g.client.send(ctx, "PUT", g.path, body, new(any))
+	create := func(ctx context.Context) error {
+		return g.client.send(ctx, "PUT", g.path, body, new(any))
+	}
+	if !g.client.startsWithoutNode {
+		return create(ctx)
+	}
+	logger := slog.With("group", g.name)
+	creation, err := g.client.setUp(ctx, logger, "the creation of a consumer group", create)
+	if err == nil {
+		g.client.groupSetups.Store(g.name, creation)
+	}
+	return err
 }
 
 // Run handles the group's events: each at least once, and those with the same key in order. After
@@ -104,6 +118,11 @@ func (g *Group) Run(
 	config.Lease = cmp.Or(config.Lease, 30*time.Second)
 	config.Grace = max(cmp.Or(config.Grace, 10*time.Second), 0)
 	config.Logger = cmp.Or(config.Logger, slog.Default())
+	if creation, ok := g.client.groupSetups.Load(g.name); ok {
+		if err := creation.(*setup).await(ctx); err != nil && ctx.Err() == nil {
+			return err
+		}
+	}
 	for ctx.Err() == nil {
 		taken, sent, err := g.take(ctx, config)
 		if err == nil && len(taken.Events) > 0 {
@@ -130,7 +149,7 @@ func (g *Group) take(
 		Upcast: config.Upcast,
 	}
 	// Events that were given to an abandoned request would wait for their whole lease.
-	requestCtx, cancel := withGrace(ctx, wait+lastResponseWithin)
+	requestCtx, cancel := withGrace(transport.KeepRetrying(ctx), wait+lastResponseWithin)
 	defer cancel()
 	hasWarned := false
 	err := untilAnswered(ctx, func() error {
@@ -179,7 +198,7 @@ type eventBatch struct {
 func (b *eventBatch) handle(ctx context.Context, sent time.Time) error {
 	graceCtx, endGrace := withGrace(ctx, b.config.Grace)
 	defer endGrace()
-	reportCtx, endReports := withGrace(graceCtx, lastResponseWithin)
+	reportCtx, endReports := withGrace(transport.KeepRetrying(graceCtx), lastResponseWithin)
 	defer endReports()
 	handlerCtx, cancelHandlers := context.WithCancelCause(graceCtx)
 	defer cancelHandlers(nil)

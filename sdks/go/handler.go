@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"reflect"
 
+	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
 
@@ -144,6 +145,7 @@ func (d *Database[T]) Finish(
 		reason := []rune(cmp.Or(string(result.answer), string(result.verdict)))
 		reply.Result, reply.Reason = "refused", string(reason[:min(len(reason), 256)])
 	}
+	ctx = transport.KeepRetrying(ctx)
 	err = client.send(ctx, "POST", pathOf(call.GID)+":reply", reply, &Receipt{})
 	if errors.Is(err, ErrTooLate) {
 		return nil

@@ -156,7 +156,8 @@ func (r *KeyRun) checkpoint(ctx context.Context, name string, result any) error 
 	request := transport.Request{Method: "POST", Path: r.path + ":checkpoint", Timeout: r.lease()}
 	point := wire.RecoveryPoint{Name: name, Data: text}
 	request.Body = wire.CheckpointKey{Owner: r.grant.Owner, Point: point}
-	return decodeResponse(r.client.transport.Do(ctx, request), "POST", new(any))
+	response := r.client.transport.Do(transport.KeepRetrying(ctx), request)
+	return decodeResponse(response, "POST", new(any))
 }
 
 func textInResult(data json.RawMessage) (text string, ok bool) {
@@ -275,6 +276,7 @@ func isKeyLost(err error) bool {
 // complete goes on in the background after an outage. Otherwise the lease would end, and nobody
 // would know what became of the request.
 func (r *KeyRun) complete(ctx context.Context, end KeyEnd, response *wire.StoredResponse) error {
+	ctx = transport.KeepRetrying(ctx)
 	body := wire.CompleteKey{Owner: r.grant.Owner, End: string(end), Response: response}
 	send := func(ctx context.Context) error {
 		return r.client.send(ctx, "POST", r.path+":complete", body, new(any))

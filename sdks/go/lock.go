@@ -133,7 +133,8 @@ func (c *Client) acquire(ctx context.Context, lock Lock) (*lease, error) {
 		if status == 0 || status >= 500 || status == 408 || status == 429 {
 			end := time.Now().Add(c.transport.Timeout)
 			failing = cmp.Or(failing, &transport.Backoff{Next: 20 * time.Millisecond, End: end})
-			if failing.Wait(ctx) {
+			givesUp := response.FailedFast && !mayBeGranted
+			if !givesUp && failing.Wait(ctx) {
 				continue
 			}
 		}
@@ -148,7 +149,7 @@ func (c *Client) acquire(ctx context.Context, lock Lock) (*lease, error) {
 		}
 		if mayBeGranted && (response.Problem == nil || response.Status >= 429) {
 			body.Wait = 0
-			c.takeBack(context.WithoutCancel(ctx), path, body)
+			c.takeBack(transport.KeepRetrying(context.WithoutCancel(ctx)), path, body)
 		}
 		// The caller does not hold the lock, so nothing is unknown to it.
 		return nil, cmp.Or(transport.Cause(ctx), failureOf(response))
@@ -205,6 +206,7 @@ func (l *lease) keep(ctx context.Context) error {
 	request := transport.Request{
 		Method: "POST", Path: l.path + ":renew", Body: object{}, Timeout: transport.OneRound,
 	}
+	ctx = transport.KeepRetrying(ctx)
 	trouble := "it was not renewed in time"
 	for l.left() > 0 {
 		if ctx.Err() != nil {
@@ -235,6 +237,7 @@ func (l *lease) keep(ctx context.Context) error {
 
 // release returns an error if the lease was lost. If no node responds, it ends with its TTL.
 func (l *lease) release(ctx context.Context) error {
+	ctx = transport.KeepRetrying(ctx)
 	request := transport.Request{Method: "DELETE", Path: l.path}
 	if ctx.Err() != nil {
 		request.Timeout = transport.OneRound

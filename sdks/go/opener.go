@@ -307,7 +307,7 @@ func (c *Client) postDetached(
 	if ctx.Err() != nil {
 		request.Timeout = min(afterCancel, c.transport.Timeout)
 	}
-	return c.transport.Do(context.WithoutCancel(ctx), request)
+	return c.transport.Do(transport.KeepRetrying(context.WithoutCancel(ctx)), request)
 }
 
 // postBranch repeats the request while the node does not know whether the branch is added.

@@ -44,6 +44,7 @@ type renewal struct {
 // keepRenewing returns true if the node refuses a renewal, and false when the context is done.
 // It goes on after the lease's time, because a node that has restarted may still accept it.
 func (c *Client) keepRenewing(ctx context.Context, r renewal, sent time.Time) (isRefused bool) {
+	ctx = transport.KeepRetrying(ctx)
 	for transport.Sleep(ctx, time.Until(sent.Add(r.lease/3))) {
 		err := untilAnswered(ctx, func() error {
 			sent = time.Now()

@@ -100,7 +100,7 @@ func (b *outbox[T]) finish(ctx context.Context, failure error) (Result, error) {
 	// The local commit is the decision. If the node misses this request, it asks at the deadline.
 	var response transport.Response
 	if path := pathOf(gid) + ":commit"; ctx.Err() == nil {
-		response = b.opener.client.post(ctx, path, object{}, 0)
+		response = b.opener.client.post(transport.KeepRetrying(ctx), path, object{}, 0)
 	} else {
 		response = b.opener.client.postDetached(ctx, path, object{}, nil)
 	}

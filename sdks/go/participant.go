@@ -139,7 +139,8 @@ func (p *Participant[T]) Handle(ctx context.Context, event Event, handler EventH
 	if err = cmp.Or(failure, err); err != nil {
 		return err
 	}
-	return p.publish(ctx, call.GID, cause, result.answer)
+	// The work has committed.
+	return p.publish(transport.KeepRetrying(ctx), call.GID, cause, result.answer)
 }
 
 func (p *Participant[T]) publish(

@@ -95,6 +95,7 @@ func (m *ReadModel[T]) Run(ctx context.Context) error {
 	p := &projector[T]{ReadModel: m, limit: pageEventsMax}
 	firstPause := transport.Backoff{Next: 20 * time.Millisecond}
 	backoff := firstPause
+	wasUnreachable := false
 	for isOpen := false; ; {
 		var err error
 		if isOpen {
@@ -105,6 +106,8 @@ func (m *ReadModel[T]) Run(ctx context.Context) error {
 			err = p.open(ctx)
 		}
 		isOpen = err == nil
+		isSameOutage := wasUnreachable && errors.Is(err, ErrUnreachable)
+		wasUnreachable = errors.Is(err, ErrUnreachable)
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -114,6 +117,9 @@ func (m *ReadModel[T]) Run(ctx context.Context) error {
 		case errors.Is(err, ErrReadModelMismatch) || isNodeRefusal(err):
 			p.report(ctx, err)
 			return err
+		case isSameOutage:
+			p.report(ctx, err)
+			backoff.Wait(ctx)
 		case err != nil:
 			logger.Error("handfast: a read model has failed, and retries", withFailure(nil, err)...)
 			p.report(ctx, err)

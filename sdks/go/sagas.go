@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"handfast/internal/transport"
 	"handfast/internal/wire"
@@ -21,6 +22,8 @@ var functionPath = regexp.MustCompile(`/([^/]+)/(\d+)/([^/]+)$`)
 type Sagas struct {
 	http.Handler
 	sagaSet
+	// It holds nil until Register is called.
+	registration *atomic.Pointer[setup]
 }
 
 // sagaSet has the sagas of a route or of a worker.
@@ -32,7 +35,7 @@ type sagaSet struct {
 
 // Sagas checks the declarations of all sagas of this process. Nothing can be added to them later.
 func (s *Service) Sagas(sagas ...AnySaga) (*Sagas, error) {
-	served := &Sagas{sagaSet: sagaSet{logger: s.logger}}
+	served := &Sagas{sagaSet: sagaSet{logger: s.logger}, registration: new(atomic.Pointer[setup])}
 	if err := served.seal(sagas); err != nil {
 		return nil, err
 	}
@@ -126,7 +129,35 @@ func (e *MissingHandlersError) Error() string {
 //
 // Nothing is stored after a [*MissingHandlersError], or after a [*ProblemError] with the code
 // saga_version_taken, for a stored version with another definition, or unknown_resource.
-func (s *Sagas) Register(ctx context.Context, c *Client) (newer []UnservedRuns, _ error) {
+//
+// With StartWithoutNode in the client's [Config], it returns nil while the node is down, and goes
+// on in the background. It then logs a refusal as an error, and [Sagas.AwaitRegistration] returns
+// it. The context limits only the call itself.
+func (s *Sagas) Register(ctx context.Context, c *Client) ([]UnservedRuns, error) {
+	var newer []UnservedRuns
+	register := func(ctx context.Context) (err error) {
+		newer, err = s.register(ctx, c)
+		return err
+	}
+	registration, err := c.setUp(ctx, s.logger(), "the registration of sagas", register)
+	s.registration.Store(registration)
+	if registration.isInBackground {
+		return nil, nil
+	}
+	return newer, err
+}
+
+// AwaitRegistration returns the result of the last [Sagas.Register], once that has ended, also in
+// the background. End the process after an error, as you would after one of Register.
+func (s *Sagas) AwaitRegistration(ctx context.Context) error {
+	registration := s.registration.Load()
+	if registration == nil {
+		return mistake("the sagas are not being registered: call Register first")
+	}
+	return registration.await(ctx)
+}
+
+func (s *Sagas) register(ctx context.Context, c *Client) (newer []UnservedRuns, _ error) {
 	var missing []UnservedRuns
 	changes, err := s.compare(ctx, c, func(name string, version int) error {
 		runs, err := s.unserved(ctx, c, name, version)

@@ -116,6 +116,7 @@ func (o *opener) run(ctx context.Context, block func(context.Context, *Tx) error
 	if err := tx.prepare(blockCtx, block, abort); err != nil {
 		return Result{GID: o.gid}, err
 	}
+	ctx = transport.KeepRetrying(ctx)
 	if o.leased.path() == pathDatabase {
 		return o.decide(ctx, blockCtx)
 	}

@@ -149,8 +149,29 @@ func (w *Worker) checkSettings() error {
 // Start checks the sagas against the node, installs the barrier in their databases, and stores the
 // definitions that are missing, which needs the role `operate`. It returns once the worker runs,
 // which it does until [Worker.Stop]. The context limits only the start.
+//
+// With StartWithoutNode in the client's [Config], it returns nil while the node is down, and goes
+// on in the background. A refusal then ends the worker: see [Worker.Done].
 func (w *Worker) Start(ctx context.Context) error {
-	return w.start(func() error { return w.prepare(ctx, w.client.transport.Timeout) })
+	if err := w.claimStart(); err != nil {
+		return err
+	}
+	if !w.client.startsWithoutNode {
+		return w.finishStart(w.prepare(ctx, w.client.transport.Timeout))
+	}
+	err := w.prepare(ctx, transport.OneRound)
+	if !mayPassInBackground(err) {
+		return w.finishStart(err)
+	}
+	w.noteAway(err.Error())
+	go func() {
+		err := w.prepareWhenReachable()
+		if err != nil {
+			w.logger().Error("handfast: the worker has ended", "error", err)
+		}
+		_ = w.finishStart(err)
+	}()
+	return nil
 }
 
 // Run is [Worker.Start], but waits for a node that is down, and returns when the worker has ended.
@@ -165,7 +186,10 @@ func (w *Worker) Run(ctx context.Context) error {
 	defer signal.Stop(signals)
 	defer context.AfterFunc(ctx, w.stopTaking)()
 	go w.obeySignals(signals)
-	if err := w.start(w.prepareWhenReachable); err != nil {
+	if err := w.claimStart(); err != nil {
+		return err
+	}
+	if err := w.finishStart(w.prepareWhenReachable()); err != nil {
 		return err
 	}
 	<-w.done
@@ -216,17 +240,24 @@ func (w *Worker) Stop(ctx context.Context) error {
 // as that of its token's rights. [Worker.Stop] then returns the error.
 func (w *Worker) Done() <-chan struct{} { return w.done }
 
-func (w *Worker) start(prepare func() error) error {
+// claimStart does the part of the start that needs no node.
+func (w *Worker) claimStart() error {
 	if w.isStarted.Swap(true) {
 		return mistake("a worker can be started only once: make another with Client.Worker")
 	}
-	if w.err = w.mistake; w.err == nil {
-		w.err = w.serveProbes()
+	err := w.mistake
+	if err == nil {
+		err = w.serveProbes()
 	}
-	if w.err == nil {
-		w.err = prepare()
+	if err != nil {
+		return w.finishStart(err)
 	}
-	if err := w.err; err != nil || w.taking.Err() != nil {
+	return nil
+}
+
+// finishStart lets the worker work, or ends it if its start has failed or it was stopped meanwhile.
+func (w *Worker) finishStart(err error) error {
+	if w.err = err; err != nil || w.taking.Err() != nil {
 		w.endRequests(nil)
 		w.markEnded()
 		return err
@@ -237,7 +268,7 @@ func (w *Worker) start(prepare func() error) error {
 }
 
 func (w *Worker) prepareWhenReachable() error {
-	for ; ; pausePolls(w.taking) {
+	for backoff := (transport.Backoff{Next: 2 * pollPause}); ; backoff.Wait(w.taking) {
 		err := w.prepare(w.taking, transport.OneRound)
 		if w.taking.Err() != nil {
 			return nil

@@ -10,6 +10,7 @@ const probeWithin = 5 * time.Second
 
 // Healthy reports whether the worker has started, has not ended, and has a place that no function
 // holds beyond its timeout. It does not depend on the node, which a restart would not bring back.
+// So it also serves as the readiness of an application that takes requests without the node.
 func (w *Worker) Healthy() bool {
 	return w.isStarted.Load() && w.requests.Err() == nil && w.calls.overdue() < w.config.Concurrency
 }

@@ -30,7 +30,7 @@ func (w *Worker) poll(
 	if renewed := w.renewedAt.Load(); renewed != nil {
 		poll.Silent = time.Since(*renewed).Milliseconds()
 	}
-	return w.client.transport.Do(ctx, transport.Request{
+	return w.client.transport.Do(transport.KeepRetrying(ctx), transport.Request{
 		Method: "POST", Path: "/v1/workers/" + url.PathEscape(w.sagas.all[0].resource()) + ":poll",
 		Body: poll, NodeTime: pollWithin, Timeout: timeout,
 	})

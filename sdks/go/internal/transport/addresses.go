@@ -24,6 +24,8 @@ type address struct {
 	isProbing atomic.Bool
 	// The number of probes that got no response.
 	silences atomic.Int64
+	// Whether the last attempt got no connection, and no address has responded since.
+	hasFailedToConnect atomic.Bool
 }
 
 // ParseAddress checks the address of a node or service, and removes the slashes at its end.

@@ -40,7 +40,10 @@ const (
 // Transport is the way to one node, at one of its addresses.
 type Transport struct {
 	// Timeout is how long a request is retried, beyond the time that the node needs for it.
-	Timeout   time.Duration
+	Timeout time.Duration
+	// FailsFast ends a request that has not been sent, while the node is known to be down.
+	FailsFast bool
+	outage    outage
 	http      http.RoundTripper
 	token     atomic.Pointer[string]
 	tokenFile string
@@ -92,6 +95,8 @@ type Response struct {
 	MayHaveArrived bool
 	// IsFinal says that a further attempt would get the same response.
 	IsFinal bool
+	// FailedFast says that nothing was sent, and that the caller must not retry either.
+	FailedFast bool
 	// Err is set if the context ended the attempts, or the request could not be written.
 	Err        error
 	retryAfter string
@@ -130,6 +135,10 @@ func (t *Transport) Do(ctx context.Context, request Request) Response {
 	if err != nil {
 		return Response{Err: err, Why: err.Error()}
 	}
+	failsFast := t.FailsFast && !keepsRetrying(ctx)
+	if failsFast && t.isKnownDown() && !t.probeIfDue(ctx) {
+		return Response{Why: whyKnownDown, FailedFast: true, Err: Cause(ctx)}
+	}
 	timeout := request.Timeout
 	if timeout == 0 {
 		timeout = t.Timeout
@@ -151,7 +160,9 @@ func (t *Transport) Do(ctx context.Context, request Request) Response {
 		if result == final || request.Timeout == OneAttempt {
 			return response
 		}
-		goesOn := ctx.Err() == nil && (timeout < 0 || time.Now().Before(backoff.End))
+		response.FailedFast = failsFast && !mayHaveArrived && t.isKnownDown()
+		goesOn := !response.FailedFast && ctx.Err() == nil
+		goesOn = goesOn && (timeout < 0 || time.Now().Before(backoff.End))
 		if goesOn && (result == busy || len(faults) == len(t.addresses)) {
 			goesOn = timeout > 0 && rounds < roundsMax && t.pause(ctx, &backoff, response, result)
 			rounds, faults = rounds+1, nil
@@ -178,6 +189,8 @@ func (t *Transport) pause(ctx context.Context, b *Backoff, r Response, result at
 func (t *Transport) attempt(
 	ctx context.Context, node *address, request Request, body []byte, within time.Duration,
 ) (Response, attemptResult) {
+	callerCtx := ctx
+	began := time.Now()
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	ctx, stop := context.WithTimeout(ctx, within)
@@ -197,9 +210,16 @@ func (t *Transport) attempt(
 	response, err := t.send(ctx, node, request, body)
 	switch {
 	case err == nil:
+		t.endOutage()
 		return response, classify(request.Method, response)
 	case wantedConnection.Load() && !hadConnection.Load():
+		// A caller that gives up early has learned nothing about the node.
+		if callerCtx.Err() == nil || time.Since(began) >= attemptLeast {
+			t.noteFailedConnect(node)
+		}
 		return Response{Why: err.Error()}, unavailable
+	case hadConnection.Load():
+		node.hasFailedToConnect.Store(false)
 	}
 	return Response{Why: err.Error()}, lost
 }
