@@ -92,7 +92,7 @@ func (o outcome) result() (Result, error) {
 	case o.view != nil && len(o.view.Waiting) > 0:
 		why = "it waits at `" + o.view.Waiting[0].Branch + "`"
 	case o.view != nil && o.view.Queued != nil:
-		why = "it is queued for `" + strings.Join(o.view.Queued.Locks, "`, `") + "`"
+		why = describeQueued(o.view.Queued)
 	case o.view != nil:
 		why = "it is not decided yet, but " + o.view.State
 		for _, branch := range o.view.Branches {
@@ -150,6 +150,7 @@ func isRefusal(response transport.Response) bool {
 func (c *Client) poll(
 	ctx context.Context, gid string, end time.Time, isEnough func(outcome) bool,
 ) (outcome, error) {
+	ctx = transport.KeepRetrying(ctx)
 	for backoff := (transport.Backoff{Next: 5 * time.Millisecond, End: end}); ; {
 		request := transport.Request{Method: "GET", Path: pathOf(gid)}
 		if !end.IsZero() {

@@ -52,12 +52,15 @@ type SagaRun struct {
 	Ack     string `api:"ack"`
 	// Labels each replace the definition's label of the same name.
 	Labels *Labels `api:"labels"`
+	// Delay is the time for which the run is queued before it may begin. In a [StartBranch], it is
+	// the delay of that delivery, so the run appears only after it.
+	Delay time.Duration `api:"delay_ms"`
 }
 
 func (r SagaRun) path() string { return "/v1/sagas/" + url.PathEscape(r.Name) + ":run" }
 
-// RunSaga runs a stored saga, and waits for its outcome: for 30 s, and then the client's timeout.
-// The same gid with the same input is the same run.
+// RunSaga runs a stored saga, and waits for its outcome: for its Delay, 30 s, and then the client's
+// timeout. The same gid with the same input is the same run.
 func (c *Client) RunSaga(ctx context.Context, run SagaRun) (Result, error) {
 	return c.runSaga(ctx, run, nil)
 }
@@ -145,11 +148,13 @@ func (c *Client) Signal(ctx context.Context, gid, name string, data any) (r Rece
 	return r, err
 }
 
+const defaultCancelReason = "cancelled by the caller"
+
 // Cancel aborts a run: its running functions in workers are cancelled, and its steps are undone.
 // It returns nil once the run has aborted, for whichever reason, and is safe to repeat. If the run
 // has committed, or has reached its point of no return, the error matches [ErrTooLate].
 func (c *Client) Cancel(ctx context.Context, gid, reason string) error {
-	body := wire.AbortTransaction{Reason: cmp.Or(reason, "cancelled by the caller")}
+	body := wire.AbortTransaction{Reason: cmp.Or(reason, defaultCancelReason)}
 	response := c.post(ctx, pathOf(gid)+":abort", body, 0)
 	seen, err := outcomeOf(gid, response)
 	if response.Code() == "wrong_state" && !seen.isAborted() {
@@ -194,7 +199,9 @@ func (c *Client) run(
 		return Result{}, err
 	}
 	if seen.isRunning() {
-		seen = c.await(ctx, seen.gid, nodeTime-time.Since(began))
+		delayMs, _ := body[wire.FieldRunSagaDelayMs].(int64)
+		delay := time.Duration(delayMs) * time.Millisecond
+		seen = c.await(ctx, seen.gid, delay+nodeTime-time.Since(began))
 	}
 	return seen.result()
 }
@@ -211,6 +218,13 @@ func (c *Client) start(
 	return seen.gid, err
 }
 
+func (c *Client) newGID() string {
+	if prefix := c.gidPrefix.Load(); prefix != nil {
+		return *prefix + rand.Text()
+	}
+	return rand.Text()
+}
+
 // postNamed sends a request that starts a transaction. Without a gid it gets one before the first
 // attempt, and another with the token's prefix if the node refuses that.
 func (c *Client) postNamed(
@@ -222,10 +236,7 @@ func (c *Client) postNamed(
 	if gid, ok := body[wire.FieldBeginTransactionGID].(string); ok {
 		return gid, c.transport.Do(ctx, request)
 	}
-	gid := rand.Text()
-	if prefix := c.gidPrefix.Load(); prefix != nil {
-		gid = *prefix + gid
-	}
+	gid := c.newGID()
 	body[wire.FieldBeginTransactionGID] = gid
 	response := c.transport.Do(ctx, request)
 	if response.Code() != "out_of_scope" || response.MayHaveArrived {

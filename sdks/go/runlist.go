@@ -45,16 +45,8 @@ type RunSummary struct {
 	Stuck, Restarted bool
 	// Steps has up to four branches that an open run is at, the failing ones first.
 	Steps []CurrentStep
-	// Queued is nil unless the run waits for its locks. Its State is "running" then.
+	// Queued is nil unless the run waits to begin. Its State is "running" then.
 	Queued *QueuedRun
-}
-
-// QueuedRun says why a run has not begun. It has called nothing, and holds no lock.
-type QueuedRun struct {
-	// Since is when it was started.
-	Since time.Time
-	// Locks are those for which it waits.
-	Locks []string
 }
 
 // CurrentStep is a branch that is being called, waits, or is stuck.
@@ -134,8 +126,8 @@ func summaryOf(line wire.TransactionLine) RunSummary {
 		GID: line.GID, State: line.State, Saga: line.Saga, Labels: line.Labels,
 		ChangedAt: time.UnixMilli(line.ChangedAt), Stuck: line.Stuck, Restarted: line.Restarted,
 	}
-	if queued := line.Queued; queued != nil {
-		run.Queued = &QueuedRun{Since: time.UnixMilli(queued.Since), Locks: queued.Locks}
+	if line.Queued != nil {
+		run.Queued = queuedRunOf(line.Queued)
 	}
 	for _, step := range line.Steps {
 		current := CurrentStep{Branch: step.Branch, Verb: step.Verb}

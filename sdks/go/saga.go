@@ -66,6 +66,8 @@ type SagaConfig struct {
 	ReleaseLocks string `api:"-"`
 	// Labels give each run its [Labels], from templates over `input` and `gid`.
 	Labels map[string]Template `api:"labels"`
+	// Queue limits how many runs have begun at once. Further runs are queued.
+	Queue QueueOptions `api:"queue"`
 }
 
 // Saga is one version of a saga whose steps are functions, and whose input has the type In.
@@ -77,6 +79,7 @@ type SagaConfig struct {
 type Saga[In any] struct {
 	*declaration
 	startLabels *Labels
+	startDelay  time.Duration
 }
 
 // AnySaga is a [Saga] with any input.
@@ -130,6 +133,7 @@ func NewSaga[In any](config SagaConfig) *Saga[In] {
 	d.checkType(reflect.TypeFor[In](), "input")
 	d.checkChoice("OnExhausted", config.OnExhausted, "abort", "pause")
 	d.checkChoice("ReleaseLocks", config.ReleaseLocks, "at_end", "before_deliveries")
+	d.checkQueue()
 	if config.Version < 1 {
 		d.mistake("it needs a Version from 1")
 	}
@@ -368,7 +372,9 @@ func (d *declaration) definition() (json.RawMessage, error) {
 // WithLabels returns the same saga, whose [Saga.Run], [Saga.Start] and [Saga.StartIn] send these
 // labels. Each replaces the definition's label of its name.
 func (s *Saga[In]) WithLabels(labels Labels) *Saga[In] {
-	return &Saga[In]{declaration: s.declaration, startLabels: new(maps.Clone(labels))}
+	labelled := *s
+	labelled.startLabels = new(maps.Clone(labels))
+	return &labelled
 }
 
 // Run is [Client.RunSaga] with the version that the saga has here. A repeated gid gets the run
@@ -433,6 +439,7 @@ func (s *Saga[In]) begin(
 func (s *Saga[In]) runOf(gid string, input In) (SagaRun, values.Written, error) {
 	run := SagaRun{Name: s.config.Name, Version: s.config.Version, GID: gid, Input: &input}
 	run.Labels = s.startLabels
+	run.Delay = s.startDelay
 	written, err := values.Write(&input, "input", s.lists())
 	if err = cmp.Or(err, written.Loss); err == nil {
 		run.Input, err = written.Tree, validate(&input)

@@ -19,7 +19,7 @@ type startBody SagaRun
 // In a [Saga], the GID is a template too, such as "ship-{{gid}}". Elsewhere it is text.
 func StartBranch(name string, run SagaRun) Branch {
 	call := Call{Route: "START /" + Text(run.Name), Body: startBody(run)}
-	return Branch{Name: name, Kind: Deliver, Resource: "sagas", Do: call}
+	return Branch{Name: name, Kind: Deliver, Resource: "sagas", Do: call, Delay: run.Delay}
 }
 
 func (e encoder) start(run startBody) (any, error) {

@@ -36,7 +36,8 @@ var listening = regexp.MustCompile(`"listening".*"url":"([^"]+)"`)
 type Config struct {
 	// Resources has the address of each resource, by its name.
 	Resources map[string]string
-	// Settings has any others, such as "transaction.timeout_ms": "3000".
+	// Settings has any others, such as "transaction.timeout_ms": "3000", or
+	// "resources.shop.outbox": "true".
 	Settings map[string]string
 	// Env has more variables, as NAME=VALUE, for settings such as signing_secret_env.
 	Env []string
@@ -179,74 +180,6 @@ func (n *Node) advance(ctx context.Context, by time.Duration) (clock wire.ClockT
 	}
 	err := wire.Decode(response.Body, &clock)
 	return clock, err
-}
-
-// Settle waits until a transaction has ended everywhere, with its undos and deliveries, or waits
-// for a signal, a time or an operator. It returns the state, such as "committed" or "running".
-func (n *Node) Settle(ctx context.Context, gid string) (state string, _ error) {
-	return n.settle(ctx, gid, false)
-}
-
-// FastForward is [Node.Settle], but skips the pauses between retries, and each wait with a limit.
-// It skips no time while a function of this transaction runs, but the clock is that of all.
-func (n *Node) FastForward(ctx context.Context, gid string) (state string, _ error) {
-	return n.settle(ctx, gid, true)
-}
-
-func (n *Node) settle(ctx context.Context, gid string, skipsTime bool) (state string, _ error) {
-	request := transport.Request{Method: "GET", Path: "/v1/transactions/" + gid}
-	for {
-		var view wire.Transaction
-		response := n.transport.Do(ctx, request)
-		if !response.IsSuccess() || wire.Decode(response.Body, &view) != nil {
-			return state, fmt.Errorf("%s has not settled: %s", gid, response.Why)
-		}
-		state = view.State
-		if state == "committed" || state == "aborted" || state == "mixed" || view.Stuck {
-			return state, nil
-		}
-		if next := nextTimer(&view); skipsTime && next > 0 {
-			if err := n.advanceTo(ctx, next); err != nil {
-				return state, err
-			}
-		} else if len(view.Waiting) > 0 && len(workingBranches(&view)) == 0 {
-			return state, nil
-		}
-		transport.Sleep(ctx, 10*time.Millisecond)
-	}
-}
-
-func (n *Node) advanceTo(ctx context.Context, unixMilli int64) error {
-	clock, err := n.advance(ctx, 0)
-	if err != nil || clock.Now >= unixMilli {
-		return err
-	}
-	return n.Advance(ctx, time.Duration(unixMilli-clock.Now)*time.Millisecond)
-}
-
-// workingBranches are those whose call runs, or pauses before a retry.
-func workingBranches(view *wire.Transaction) []wire.BranchView {
-	return slices.DeleteFunc(slices.Clone(view.Branches), func(branch wire.BranchView) bool {
-		isOwn := func(waiting wire.Waiting) bool { return waiting.Branch == branch.Name }
-		return branch.State != "working" || slices.ContainsFunc(view.Waiting, isOwn)
-	})
-}
-
-// nextTimer returns the end of the first pause or wait. It is 0 without one, and while a call runs.
-func nextTimer(view *wire.Transaction) int64 {
-	var ends []int64
-	for _, branch := range workingBranches(view) {
-		ends = append(ends, branch.NextAttemptAt)
-	}
-	for _, waiting := range view.Waiting {
-		if waiting.Until > 0 {
-			ends = append(ends, waiting.Until)
-		}
-	}
-	if ends == nil {
-		return 0
-	}
-	return slices.Min(ends)
 }
 
 func (n *Node) command() *exec.Cmd {

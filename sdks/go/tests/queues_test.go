@@ -4,6 +4,9 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -46,4 +49,58 @@ func TestAQueuedRunIsListedAndCancelled(t *testing.T) {
 
 	must(0, errors.Join(hf.Cancel(ctx, gid, ""), hf.Cancel(ctx, holder, "")))
 	check(t, len(listed(t, handfast.RunFilter{Saga: name, State: "queued"})) == 0)
+}
+
+func TestOnlyASagaWithAQueueHasOneInItsDefinition(t *testing.T) {
+	definition := func(queue handfast.QueueOptions) string {
+		config := handfast.SagaConfig{Name: "a", Version: 1, Queue: queue}
+		text, err := handfast.NewSaga[cargo](config).Definition()
+		return fmt.Sprint(string(text), err)
+	}
+	for text, queue := range map[string]handfast.QueueOptions{
+		`"queue":{"concurrency":5,"key":"{{input.Note}}"}`: {Key: "{{input.Note}}", Concurrency: 5},
+
+		`"queue":{"key":"a"}`: {Key: "a"},
+		"from 1 to 10000":     {Concurrency: 10_001},
+	} {
+		check(t, strings.Contains(definition(queue), text), definition(queue))
+	}
+	check(t, !strings.Contains(definition(handfast.QueueOptions{}), "queue"))
+}
+
+func jsonResponse(status int, body string) (*http.Response, error) {
+	return &http.Response{StatusCode: status, Body: io.NopCloser(strings.NewReader(body))}, nil
+}
+
+func TestADelayedRunIsAwaitedAndListed(t *testing.T) {
+	const queued = `{"gid":"a","state":"running",` +
+		`"queued":{"since_ms":1,"locks":[],"key":"acme","delayed_until_ms":9000}}`
+	var sent string
+	respond := func(request *http.Request) (*http.Response, error) {
+		switch request.URL.Path {
+		case "/v1/transactions":
+			return jsonResponse(200, `{"transactions":[`+queued+`]}`)
+		case "/v1/transactions/a":
+			return jsonResponse(200, `{"gid":"a","state":"committed","outcome":"committed"}`)
+		}
+		sent = string(must(io.ReadAll(request.Body)))
+		return jsonResponse(202, queued)
+	}
+	client := must(handfast.New(handfast.Config{URL: node.URL, Transport: roundTripper(respond)}))
+	saga, _ := workerSaga()
+	labels := handfast.Labels{"a": "b"}
+	for _, delayed := range []*handfast.Saga[order]{
+		saga.WithDelay(time.Minute).WithLabels(labels),
+		saga.WithLabels(labels).WithDelay(time.Minute),
+	} {
+		must(delayed.Run(t.Context(), client, "a", order{}))
+		check(t, hasAll(sent, `"delay_ms":60000`, `"labels":{"a":"b"}`), sent)
+	}
+	must(saga.Run(t.Context(), client, "a", order{}))
+	check(t, !strings.Contains(sent, "delay"), sent)
+	for run, err := range client.ListRuns(t.Context(), handfast.RunFilter{}) {
+		check(t, err == nil && run.Queued.Key == "acme", run, err)
+		check(t, run.Queued.DelayedUntil.UnixMilli() == 9000, run.Queued)
+	}
+	check(t, handfast.StartBranch("a", handfast.SagaRun{Delay: time.Hour}).Delay == time.Hour)
 }

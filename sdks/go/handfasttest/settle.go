@@ -1,0 +1,141 @@
+package handfasttest
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+	"time"
+
+	"handfast/internal/transport"
+	"handfast/internal/wire"
+)
+
+// Settle waits until a transaction has ended everywhere, with its undos and deliveries, or waits
+// for a signal, a time or an operator. It returns the state, such as "committed" or "running".
+// A queued run has settled during its delay, and while it is behind a lease or a run that waits.
+//
+// Settle knows nothing of rows that are still in an outbox table: it fails for a run that has not
+// appeared yet. Wait for such a run with [handfast.RunHandle.Wait].
+func (n *Node) Settle(ctx context.Context, gid string) (state string, _ error) {
+	return n.settle(ctx, gid, false)
+}
+
+// FastForward is [Node.Settle], but skips the pauses between retries, and each wait with a limit.
+// It skips no time while a function of this transaction runs, but the clock is that of all.
+// For a queued run, it skips the delay, and then the pauses and waits of the run ahead.
+func (n *Node) FastForward(ctx context.Context, gid string) (state string, _ error) {
+	return n.settle(ctx, gid, true)
+}
+
+// progress says how a transaction can go on. If it is zero, the transaction is working.
+type progress struct {
+	// The end of its first pause, wait or delay, in milliseconds since 1970, or 0.
+	nextTimer int64
+	// Whether it does nothing until a signal, a time or an operator comes.
+	isWaiting bool
+}
+
+func (n *Node) settle(ctx context.Context, gid string, skipsTime bool) (state string, _ error) {
+	for {
+		view, response := n.read(ctx, gid)
+		if view == nil {
+			return state, fmt.Errorf("%s has not settled: %s", gid, response.Why)
+		}
+		state = view.State
+		if state == "committed" || state == "aborted" || state == "mixed" || view.Stuck {
+			return state, nil
+		}
+		found := progressOf(view)
+		if view.Queued != nil {
+			var err error
+			if found, err = n.progressInQueue(ctx, view.Queued); err != nil {
+				return state, fmt.Errorf("%s has not settled: %w", gid, err)
+			}
+		}
+		if skipsTime && found.nextTimer > 0 {
+			if err := n.advanceTo(ctx, found.nextTimer); err != nil {
+				return state, err
+			}
+		} else if found.isWaiting {
+			return state, nil
+		}
+		transport.Sleep(ctx, 10*time.Millisecond)
+	}
+}
+
+// read returns a nil view unless the response has one.
+func (n *Node) read(ctx context.Context, gid string) (*wire.Transaction, transport.Response) {
+	request := transport.Request{Method: "GET", Path: "/v1/transactions/" + url.PathEscape(gid)}
+	response := n.transport.Do(ctx, request)
+	var view wire.Transaction
+	if !response.IsSuccess() || wire.Decode(response.Body, &view) != nil {
+		return nil, response
+	}
+	return &view, response
+}
+
+func progressOf(view *wire.Transaction) progress {
+	if view.Stuck {
+		return progress{isWaiting: true}
+	}
+	isWaiting := len(view.Waiting) > 0 && len(workingBranches(view)) == 0
+	return progress{nextTimer: nextTimer(view), isWaiting: isWaiting}
+}
+
+func (n *Node) progressInQueue(ctx context.Context, queued *wire.QueuedRun) (progress, error) {
+	if queued.OnHold {
+		return progress{isWaiting: true}, nil
+	}
+	if queued.DelayedUntil > 0 {
+		clock, err := n.advance(ctx, 0)
+		if err != nil || clock.Now < queued.DelayedUntil {
+			return progress{nextTimer: queued.DelayedUntil, isWaiting: true}, err
+		}
+	}
+	if queued.Behind == "" {
+		return progress{}, nil
+	}
+	ahead, response := n.read(ctx, queued.Behind)
+	switch {
+	case ahead != nil:
+		return progressOf(ahead), nil
+	case response.Code() == "no_such_transaction":
+		// It is the owner of a lease, which only the test can release.
+		return progress{isWaiting: true}, nil
+	}
+	return progress{}, fmt.Errorf("it is behind %s: %s", queued.Behind, response.Why)
+}
+
+func (n *Node) advanceTo(ctx context.Context, unixMilli int64) error {
+	clock, err := n.advance(ctx, 0)
+	if err != nil || clock.Now >= unixMilli {
+		return err
+	}
+	return n.Advance(ctx, time.Duration(unixMilli-clock.Now)*time.Millisecond)
+}
+
+// workingBranches are those whose call runs, or pauses before a retry.
+func workingBranches(view *wire.Transaction) []wire.BranchView {
+	return slices.DeleteFunc(slices.Clone(view.Branches), func(branch wire.BranchView) bool {
+		isOwn := func(waiting wire.Waiting) bool { return waiting.Branch == branch.Name }
+		return branch.State != "working" || slices.ContainsFunc(view.Waiting, isOwn)
+	})
+}
+
+// nextTimer returns the end of the first pause or wait. It is 0 without one, and while a call runs.
+func nextTimer(view *wire.Transaction) int64 {
+	var ends []int64
+	for _, branch := range workingBranches(view) {
+		ends = append(ends, branch.NextAttemptAt)
+	}
+	for _, waiting := range view.Waiting {
+		if waiting.Until > 0 {
+			ends = append(ends, waiting.Until)
+		}
+	}
+	if ends == nil {
+		return 0
+	}
+	return slices.Min(ends)
+}
