@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 
 	"handfast/internal/conn"
@@ -36,6 +35,17 @@ func NewDatabase[T any](pool conn.Pool[T]) *Database[T] { return &Database[T]{po
 
 // Install creates the tables handfast_barrier and handfast_fence, unless they exist.
 func (d *Database[T]) Install(ctx context.Context) error {
+	return d.install(ctx, sqltext.Barrier, sqltext.Fence)
+}
+
+// InstallOutbox creates the tables for [Client.WithCommit], unless they exist. For a migration,
+// `handfast outbox schema` prints the same statements.
+func (d *Database[T]) InstallOutbox(ctx context.Context) error {
+	return d.install(ctx, sqltext.Outbox)
+}
+
+// install takes the statements of each table, by dialect and name.
+func (d *Database[T]) install(ctx context.Context, tables ...map[string]map[string][]string) error {
 	taken, dialect, err := d.take(ctx)
 	if err != nil {
 		return err
@@ -46,8 +56,9 @@ func (d *Database[T]) Install(ctx context.Context) error {
 		// as one text, which is one transaction.
 		statements = []string{"SELECT pg_advisory_xact_lock(hashtext('handfast_install'))"}
 	}
-	statements = append(statements, sqltext.Barrier[string(dialect)]["schema"]...)
-	statements = append(statements, sqltext.Fence[string(dialect)]["schema"]...)
+	for _, table := range tables {
+		statements = append(statements, table[string(dialect)]["schema"]...)
+	}
 	if err := conn.Send(ctx, taken, dialect, statements...); err != nil {
 		taken.Destroy()
 		return err
@@ -98,10 +109,7 @@ func (d *Database[T]) take(ctx context.Context) (conn.Conn[T], conn.Dialect, err
 		taken.Destroy()
 		return nil, "", mistake("PostgreSQL, MariaDB or MySQL is needed: %w", err)
 	}
-	dialect := conn.MySQL
-	if strings.HasPrefix(version, "PostgreSQL") {
-		dialect = conn.Postgres
-	}
+	dialect := conn.DialectOf(version)
 	d.dialect.Store(&dialect)
 	return taken, dialect, nil
 }

@@ -38,6 +38,8 @@ type encoder struct {
 	isPlainAppend bool
 	// Whether statements are those of a call, and not of a branch that prepares.
 	isInCall bool
+	// In a row of the outbox table, nothing is a template.
+	isOutboxRow bool
 }
 
 // encode returns a copy, so the application may change its values afterwards.
@@ -90,8 +92,14 @@ func (e encoder) value(value reflect.Value, hasTemplates bool) (any, error) {
 		}
 		return milliseconds(typed), nil
 	case Template:
+		if e.isOutboxRow {
+			return typed.plainText()
+		}
 		return typed.source(), nil
 	case map[string]Template:
+		if e.isOutboxRow {
+			return plainTexts(typed)
+		}
 		return exactTree(typed, true)
 	case *Labels:
 		return exactTree(typed, false)
@@ -125,7 +133,7 @@ func (e encoder) tree(value any, hasTemplates bool) (any, error) {
 	if e.isPlainAppend {
 		return marshalPlain(value)
 	}
-	return exactTree(value, hasTemplates)
+	return exactTree(value, hasTemplates && !e.isOutboxRow)
 }
 
 // shortForm returns the one field that the API also takes without its object.

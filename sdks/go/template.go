@@ -3,6 +3,7 @@ package handfast
 import (
 	"crypto/rand"
 	"encoding/json"
+	"fmt"
 	"strings"
 )
 
@@ -14,6 +15,9 @@ type Template string
 
 // brace is the template for one opening brace.
 const brace = "{{'{'}}"
+
+// twoBraces is the template for two opening braces.
+const twoBraces = "{{'{{'}}"
 
 // templateMark tells a Template from a string after encoding/json has written both. Nobody outside
 // this process knows it, so no data can have it.
@@ -40,7 +44,32 @@ func Text(text string) Template {
 	return Template(before + text + after)
 }
 
-func escapeBraces(text string) string { return strings.ReplaceAll(text, "{{", "{{'{{'}}") }
+func escapeBraces(text string) string { return strings.ReplaceAll(text, "{{", twoBraces) }
+
+var (
+	unescapeBraces = strings.NewReplacer(brace, "{", twoBraces, "{{")
+	blankEscapes   = strings.NewReplacer(brace, " ", twoBraces, " ")
+)
+
+// plainText undoes [Text], and refuses a template that has a placeholder.
+func (t Template) plainText() (string, error) {
+	if strings.Contains(blankEscapes.Replace(string(t)), "{{") {
+		return "", fmt.Errorf("%w, or use Text for braces", errNoTemplate)
+	}
+	return unescapeBraces.Replace(string(t)), nil
+}
+
+func plainTexts(templates map[string]Template) (map[string]string, error) {
+	texts := map[string]string{}
+	for name, template := range templates {
+		text, err := template.plainText()
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		texts[name] = text
+	}
+	return texts, nil
+}
 
 // wholeExpression returns what is inside the braces of a text that is exactly one template.
 func wholeExpression(text string) (string, bool) {

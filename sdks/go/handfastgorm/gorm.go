@@ -1,4 +1,5 @@
-// Package handfastgorm lets GORM work inside Handfast's transactions.
+// Package handfastgorm lets GORM work inside Handfast's transactions. Importing it also lets
+// [handfast.Client.WithCommit] take a *gorm.DB.
 package handfastgorm
 
 import (

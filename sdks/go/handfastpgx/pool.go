@@ -1,4 +1,5 @@
-// Package handfastpgx lets pgx work inside Handfast's transactions.
+// Package handfastpgx lets pgx work inside Handfast's transactions. Importing it also lets
+// [handfast.Client.WithCommit] take the transactions and connections of pgx.
 package handfastpgx
 
 import (

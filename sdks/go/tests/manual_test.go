@@ -161,6 +161,32 @@ func Example_joining() {
 	// Output: <nil> [5]
 }
 
+func Example_withCommit() {
+	type Customer struct{ ID string }
+	ctx, pool := context.Background(), postgres.pool
+	welcome := handfast.NewSaga[Customer](handfast.SagaConfig{Name: "welcome", Version: 1})
+
+	tx, err := pool.BeginTx(ctx, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer tx.Rollback()
+	if _, err := tx.ExecContext(ctx, "INSERT INTO account VALUES ('fay', 0)"); err != nil {
+		log.Fatal(err)
+	}
+	run, err := welcome.StartWith(ctx, hf.WithCommit(tx), "welcome-fay", Customer{ID: "fay"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := tx.Commit(); err != nil {
+		log.Fatal(err)
+	}
+
+	fmt.Println(run.GID, string(must(handfasttest.ReadOutbox(ctx, pool))[0].JSON))
+	must(pool.Exec("DELETE FROM handfast_outbox"))
+	// Output: welcome-fay {"start":"welcome","gid":"welcome-fay","input":{"ID":"fay"},"version":1}
+}
+
 func Example_outbox() {
 	ctx, orm := context.Background(), mysql.gorm(&gorm.Config{})
 

@@ -96,6 +96,7 @@ func createDatabase(resource, variable string) *server {
 	s.Database = handfast.SQL(s.pool)
 	must(s.pool.Exec(schema))
 	must(0, s.Install(context.Background()))
+	must(0, s.InstallOutbox(context.Background()))
 	return s
 }
 

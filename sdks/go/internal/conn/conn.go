@@ -16,6 +16,14 @@ const (
 	MySQL    Dialect = "mysql"
 )
 
+// DialectOf takes the result of SELECT version().
+func DialectOf(version string) Dialect {
+	if strings.HasPrefix(version, "PostgreSQL") {
+		return Postgres
+	}
+	return MySQL
+}
+
 const cleanUpWithin = 10 * time.Second
 
 // Raw is a connection that is out of its pool. It must end with Release or Destroy.

@@ -20,6 +20,11 @@ func IsCheckViolation(err error) bool {
 	})
 }
 
+// IsMissingTable reports whether err says that a statement's table does not exist.
+func IsMissingTable(err error) bool {
+	return hasCode(err, func(code string) bool { return code == "42P01" || code == "1146" })
+}
+
 // NeedsFullBegin reports whether MariaDB has refused a lease's quick_begin, without any effect.
 func NeedsFullBegin(err error) bool {
 	return hasCode(err, func(code string) bool { return code == "1231" || code == "1243" })
