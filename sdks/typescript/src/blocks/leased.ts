@@ -169,7 +169,7 @@ export class Leased extends Open {
 
   async #sendOpen(): Promise<void> {
     const body = { owner: this.owner, leased: this.leasedWork() };
-    const call = await this.post(`${pathOf(this.gid)}:open`, body, 0);
+    const call = await this.post(`${pathOf(this.gid)}:open`, body, 0, { failFast: false });
     const seen = outcomeOf(this.transport, this.gid, call);
     this.#state = "open";
     if (seen.outcome !== "unknown" || !seen.transaction?.join) throw this.notOpen(seen);

@@ -88,7 +88,7 @@ export abstract class Member {
   /** Sends a command that decides. Never throws; a refusal is the `cause` of an unknown outcome. */
   protected async decide(verb: Verb, body: object, ownMs: number): Promise<Outcome> {
     try {
-      const call = await this.post(`${pathOf(this.gid)}:${verb}`, body, ownMs);
+      const call = await this.post(`${pathOf(this.gid)}:${verb}`, body, ownMs, { failFast: false });
       return outcomeOf(this.transport, this.gid, call);
     } catch (cause) {
       // The request had no effect, but the transaction exists, and its end is not known.

@@ -77,7 +77,7 @@ async function commitLocally<T>(
 /** Unlike `Open.commit`, this never aborts if the node refuses: the local commit stands. */
 async function release(transport: Transport, open: Open, options: RunOptions): Promise<Outcome> {
   const { timeoutMs, traceparent, tracestate } = options;
-  const request = { body: {}, timeoutMs, traceparent, tracestate };
+  const request = { body: {}, timeoutMs, traceparent, tracestate, failFast: false };
   try {
     const call = await transport.call("POST", `${pathOf(open.gid)}:commit`, request);
     return outcomeOf(transport, open.gid, call);

@@ -123,7 +123,7 @@ export class Lease implements AsyncDisposable {
   }
 
   async #letGo(): Promise<boolean> {
-    const call = await this.#transport.call("DELETE", this.#path);
+    const call = await this.#transport.call("DELETE", this.#path, { failFast: false });
     if (isEnded(call)) this.#lose(call.answer?.problem?.detail);
     return !isEnded(call);
   }
@@ -200,7 +200,8 @@ export async function acquire(
       const sent = new Moment();
       const ownMs = Math.min(Math.max(0, Math.ceil(waitMs - begun.elapsedMs())), WAIT_MS_MAX);
       const options = { body: { ...wanted, wait_ms: ownMs }, ownMs, timeoutMs: 0, signal };
-      const call = await transport.call("POST", path, options);
+      const failFast: boolean = transport.failsFast && !mayBeGranted;
+      const call = await transport.call("POST", path, { ...options, failFast });
       const status = call.answer?.status ?? 503;
       if (call.answer?.problem?.code === "lock_held" && ownMs === WAIT_MS_MAX) {
         [failing, mayBeGranted] = [undefined, false];
@@ -208,7 +209,8 @@ export async function acquire(
         continue;
       }
       mayBeGranted ||= call.mayHaveArrived;
-      if (status >= 500 || status === 408 || status === 429) {
+      const givesUp = failFast && transport.isNodeDown && !mayBeGranted;
+      if (!givesUp && (status >= 500 || status === 408 || status === 429)) {
         failing ??= new Backoff(20, 1000, transport.timeoutMs);
         if (await failing.wait(signal)) continue;
       }

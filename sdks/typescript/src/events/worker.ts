@@ -135,7 +135,8 @@ export class Worker {
   }
 
   #tell<T>(verb: string, body: object, options: CallOptions = {}): Promise<T> {
-    return this.transport.request("POST", `${this.path}:${verb}`, { ...options, body });
+    const call = { ...options, body, failFast: false };
+    return this.transport.request("POST", `${this.path}:${verb}`, call);
   }
 
   #take(request: string, options: CallOptions): Promise<wire.TakenEvents> {

@@ -8,7 +8,7 @@ const RUN = "timeoutMs traceparent tracestate";
 const BLOCK = `${RUN} deadlineMs voteMs input labels locks isolation lockWaitMs sessions ack`;
 
 const OPTIONS = {
-  Handfast: words("token tokenFile timeoutMs literalStrings trace fetch"),
+  Handfast: words("token tokenFile timeoutMs literalStrings startWithoutNode failFast trace fetch"),
   run: words(RUN),
   saga: words(`${RUN} waitMs`),
   startSaga: words(RUN),
@@ -24,13 +24,14 @@ const OPTIONS = {
 const FIELDS = {
   saga: words(`version input resource workers pool onExhausted releaseLocks deadline deadline_ms
     defaults description isolation labels lock_wait lock_wait_ms locks timeout timeout_ms name
-    branches`),
+    branches queue`),
   branch: words(`do undo needs output retry undo_retry timeout timeout_ms undo_timeout
     undo_timeout_ms concurrency onExhausted absent_is_undone accept after at_once cancel checks
     compensation confirm delay delay_ms events expect fence for_each if isolation keys kind
     limit lock_timeout lock_timeout_ms message name no_return on_exhausted on_refusal on_timeout
     order_key poll read reply_within reply_within_ms require resource responses signal signals sql
     statement_timeout statement_timeout_ms try until when within within_ms without_output`),
+  queue: words("key concurrency"),
   limit: words("concurrency rate"),
   retry: words("attempts call call_ms cap cap_ms first first_ms within within_ms"),
 };

@@ -13,7 +13,7 @@ import { runHandler } from "./handler-work.js";
 import { warnOfUnknownOptions } from "../fields/keywords.js";
 import { Declaration } from "../sagas/declaration.js";
 import { Mounted } from "../sagas/mounted.js";
-import { type Registered, register } from "../sagas/register.js";
+import { type Registered, registerAtStartUp } from "../sagas/register.js";
 import { type AnySaga, Saga } from "../sagas/saga.js";
 import type { Schema } from "../sagas/schema.js";
 import type { SagaSettings } from "../sagas/types.js";
@@ -80,6 +80,9 @@ export interface Steps<P extends Pool, R, H> {
    * The call for start-up: checks the mounted sagas against the node, and then stores those that
    * are missing or have a changed `limit`, which needs the role `operate`.
    *
+   * With the client's `startWithoutNode`, it returns if the node is down, with an empty `newer`,
+   * and goes on in the background. A later error is an unhandled rejection, which ends the process.
+   *
    * @throws MissingHandlersError if open runs need an earlier version or another saga.
    * @throws ProblemError `saga_version_taken` if a stored version has another definition.
    */
@@ -105,7 +108,7 @@ export function makeSteps<P extends Pool, R extends object, H>(
       const answer = accepting(options, (call, body, { path }) => mounted.check(call, body, path));
       return adapt(answer, (path) => mounted.route(path) !== undefined);
     },
-    register: (hf) => register(hf.transport, [...mounted.sagas.values()]),
+    register: (hf) => registerAtStartUp(hf.transport, [...mounted.sagas.values()]),
     handler: (work, { fenced = false } = {}) =>
       adapt(
         accepting(options, (call, bytes, { request, headers }) => {

@@ -215,7 +215,8 @@ export class Run implements KeyRun {
 
   #tell(verb: string, fields: object, signal?: AbortSignal): Promise<unknown> {
     const { scope, owner } = this.grant;
-    return this.store.tell(scope, this.name, verb, { body: { owner, ...fields }, signal });
+    const options = { body: { owner, ...fields }, signal, failFast: false };
+    return this.store.tell(scope, this.name, verb, options);
   }
 
   async #renew(): Promise<never> {

@@ -1,7 +1,7 @@
 /** What background work does about errors. */
 
 import { Backoff } from "./backoff.js";
-import { HandfastError, ProblemError, UnknownError } from "../errors.js";
+import { HandfastError, ProblemError, UnknownError, UnreachableError } from "../errors.js";
 
 /** Whether an error has to do with the node or the way to it, and not with the request. */
 export function mayPass(error: unknown): boolean {
@@ -11,6 +11,12 @@ export function mayPass(error: unknown): boolean {
   const isAway =
     error.status === 429 || (error.status >= 500 && error.code !== "events_unreadable");
   return isAway || error.problem.retryable === true;
+}
+
+/** Whether the node is away or busy. Unlike {@link mayPass}, no finding of the SDK counts. */
+export function isOutage(error: unknown): error is Error {
+  if (error instanceof ProblemError) return error.status >= 500 || error.status === 429;
+  return error instanceof UnreachableError || error instanceof UnknownError;
 }
 
 /** Whether the node has refused a request with one of these codes. */

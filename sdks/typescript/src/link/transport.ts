@@ -6,6 +6,7 @@
 import { Addresses } from "./addresses.js";
 import { Backoff, TIMER_MS_MAX } from "./backoff.js";
 import { watchConnection } from "./closed-connections.js";
+import { Outage } from "./outage.js";
 import {
   HandfastError,
   ProblemError,
@@ -54,6 +55,17 @@ export interface ClientOptions {
    * `template(…)` then refers to the input and to outputs. Recommended; default false.
    */
   literalStrings?: boolean;
+  /**
+   * While the node is down, a worker's `start`, `register` of `steps`, and the creation of a
+   * consumer group return, and go on in the background. Default false.
+   */
+  startWithoutNode?: boolean;
+  /**
+   * Once the last attempt at each address has failed to connect, calls throw `UnreachableError`
+   * without retries. One call a second still tries to connect. Commits and aborts of blocks, and
+   * calls that may have arrived, keep their retries. Default false.
+   */
+  failFast?: boolean;
   /** Returns the current trace; called once for each call. */
   trace?: () => Trace | undefined;
   /** Replaces the global `fetch`, for example to trust another certificate authority. */
@@ -76,6 +88,8 @@ export interface CallOptions extends Trace {
   ownMs?: number;
   /** Replaces the client's timeout. Zero means one attempt at each address. */
   timeoutMs?: number;
+  /** Replaces the client's option, which does not apply to a call with `timeoutMs: 0`. */
+  failFast?: boolean;
   /** Goes straight to the dispatcher of the global `fetch`, which takes far less processor time. */
   direct?: boolean;
   /** Stops the call, which throws the signal's reason. The request may have arrived. */
@@ -171,6 +185,7 @@ export class Transport {
   /** How the gids begin that the client makes; empty until the node has refused one. */
   gidPrefix = "";
   readonly #options: ClientOptions;
+  readonly #outage: Outage;
   readonly #token: () => string;
 
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
@@ -182,6 +197,7 @@ export class Transport {
     this.addresses = new Addresses(urls, (base, signal) =>
       this.#fetch(`${base}/healthz`, { signal }),
     );
+    this.#outage = new Outage(this.addresses.count);
   }
 
   /** Makes a call, and returns the JSON of its successful response. Throws as {@link result}. */
@@ -222,17 +238,28 @@ export class Transport {
     const backoff = new Backoff(50, 1000, timeoutMs === 0 ? 0 : ownMs + timeoutMs);
     let [at, within, rounds, mayHaveArrived] = [this.addresses.current, attemptMs, 1, false];
     let faults: string[] = [];
+    // Polls and renewals make single attempts, at a pace of their own.
+    const failsFast = options.failFast ?? (this.failsFast && options.timeoutMs !== 0);
+    if (failsFast && !this.#outage.admitsCall()) {
+      signal?.throwIfAborted();
+      return { why: `${this.#outage.why}, at the last attempt`, mayHaveArrived: false };
+    }
     // A cancelled step ends the call as a timeout does, which every caller can handle.
     const step = waitSignal();
     for (;;) {
       const { answer, why, next } = await this.#attempt(at, target, init, within, isDirect);
-      faults.push(`${this.addresses.base(at)}: ${why}`);
+      const fault = `${this.addresses.base(at)}: ${why}`;
+      faults.push(fault);
+      if (answer) this.#outage.noteResponse();
+      else if (next === "lost") this.#outage.noteSilence(at);
+      else this.#outage.noteFailedConnection(at, fault);
       mayHaveArrived ||= next === "lost";
       const call = { answer, why: faults.join("; "), mayHaveArrived };
       const moves = next === "elsewhere" || next === "lost";
       at = moves ? this.addresses.leave(at) : this.addresses.stay(at);
       if (next === "enough" || (mayHaveArrived && options.once) || step?.aborted) return call;
       if (!moves || faults.length === this.addresses.count) {
+        if (failsFast && this.isNodeDown && !mayHaveArrived) return call;
         // A standby does not know when another node will be back.
         const obeys = next === "later" || (this.addresses.count === 1 && next !== "lost");
         const seconds = (obeys && answer?.headers.get("retry-after")) || "";
@@ -256,6 +283,21 @@ export class Transport {
   authorization(): Record<string, string> {
     const token = this.#token();
     return token ? { authorization: `Bearer ${token}` } : {};
+  }
+
+  /** For the SDK's own use: the client's option `startWithoutNode`. */
+  get startsWithoutNode(): boolean {
+    return this.#options.startWithoutNode ?? false;
+  }
+
+  /** For the SDK's own use: the client's option `failFast`. */
+  get failsFast(): boolean {
+    return this.#options.failFast ?? false;
+  }
+
+  /** For the SDK's own use: whether the last attempt at each address has failed to connect. */
+  get isNodeDown(): boolean {
+    return this.#outage.isKnown;
   }
 
   /** Whether the option `fetch` replaces the global one. */

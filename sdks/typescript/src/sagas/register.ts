@@ -4,6 +4,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import { HandfastError, ProblemError } from "../errors.js";
 import { warn } from "../log.js";
+import { callAtStartUp } from "../link/background.js";
 import { escape, type Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import type { Declaration } from "./declaration.js";
@@ -42,8 +43,18 @@ export class MissingHandlersError extends HandfastError {
 }
 
 /** See `Steps.register`. */
-export async function register(transport: Transport, sagas: Declaration[]): Promise<Registered> {
+export async function registerAtStartUp(
+  transport: Transport,
+  sagas: Declaration[],
+): Promise<Registered> {
   if (sagas.length === 0) throw new TypeError("no saga is mounted: call `mount` first");
+  const subject = `the registration of ${sagas.map(({ label }) => label).join(", ")}`;
+  const result = await callAtStartUp(transport, subject, () => register(transport, sagas));
+  return "value" in result ? result.value : { newer: [] };
+}
+
+/** Checks the sagas against the node, and stores those that are missing. It is safe to repeat. */
+export async function register(transport: Transport, sagas: Declaration[]): Promise<Registered> {
   await checkResources(transport, sagas);
   const stored = await transport.request<wire.SagaLine[]>("GET", "/v1/sagas");
   // A node for development replaces a changed version, so there every saga is stored again.

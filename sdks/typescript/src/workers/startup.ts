@@ -5,7 +5,7 @@ import type { EventEmitter } from "node:events";
 import { Backoff } from "../link/backoff.js";
 import { createTable } from "../barrier.js";
 import { type Pool, transaction } from "../database.js";
-import { ProblemError, UnknownError, UnreachableError } from "../errors.js";
+import { isOutage } from "../link/retry.js";
 import { warn } from "../log.js";
 import { type Declaration, addVersion } from "../sagas/declaration.js";
 import { register } from "../sagas/register.js";
@@ -90,18 +90,21 @@ export async function registerWorker(
   link: WorkerLink,
   { byLabel, stepLimits }: WorkerSagas,
   signal: AbortSignal,
+  onWait: () => void,
 ): Promise<void> {
   const check = { take: 0, take_by_step: takeByStep(stepLimits), wait_ms: 0, running: [] };
   for (const backoff = new Backoff(20, PAUSE_MS_MAX); ; await backoff.wait(signal)) {
-    if (!(await link.poll(check, signal))) continue;
+    if (!(await link.poll(check, signal))) {
+      onWait();
+      continue;
+    }
     try {
       await register(transport, [...byLabel.values()]);
       return;
     } catch (error) {
-      const isBusy = error instanceof ProblemError && (error.status >= 500 || error.status === 429);
-      if (!isBusy && !(error instanceof UnreachableError || error instanceof UnknownError))
-        throw error;
+      if (!isOutage(error)) throw error;
       link.noteOutage(error.message);
+      onWait();
     }
   }
 }

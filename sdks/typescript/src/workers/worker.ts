@@ -122,21 +122,32 @@ export class Worker implements AsyncDisposable {
 
   /**
    * Installs the barrier where it is needed, waits for the node, registers the sagas, and returns.
-   * The worker then takes calls until {@link stop}.
+   * The worker then takes calls until {@link stop}. With the client's `startWithoutNode`, it
+   * returns if the node is down, and a later refusal rejects {@link ended}.
    *
    * @throws ProblemError if the node refuses the token, the resource or a definition.
    */
   async start(): Promise<this> {
     if (this.#hasStarted) throw new TypeError("a worker runs only once: make another");
     this.#hasStarted = true;
+    const waiting = new AbortController();
+    const hasLeftStart = once(waiting.signal, "abort");
+    const onWait = (): void => {
+      if (this.#transport.startsWithoutNode) waiting.abort();
+    };
     // A worker that is started inside a block must not work in its transaction.
-    const prepared = outsideTransaction(() => this.#prepare());
+    const prepared = outsideTransaction(() => this.#prepare(onWait));
     this.#ended = prepared.then(
       () => outsideTransaction(() => this.#work()),
-      // The caller of `start` gets that error.
-      () => this.#close(),
+      async (error: unknown) => {
+        await this.#close();
+        // The caller of `start` gets the error, unless that has returned.
+        if (!waiting.signal.aborted) return;
+        this.#printEnd(error);
+        throw error;
+      },
     );
-    await prepared;
+    await Promise.race([prepared, hasLeftStart]);
     return this;
   }
 
@@ -179,11 +190,11 @@ export class Worker implements AsyncDisposable {
     return this.isHealthy() && this.#isWorking && !this.#link.isStopping && this.#link.isRenewed();
   }
 
-  async #prepare(): Promise<void> {
+  async #prepare(onWait: () => void): Promise<void> {
     listenForPoolErrors(this.#sagas);
     await this.#health?.listen();
     await installBarriers(this.#sagas);
-    await registerWorker(this.#transport, this.#link, this.#sagas, this.#end.signal).catch(
+    await registerWorker(this.#transport, this.#link, this.#sagas, this.#end.signal, onWait).catch(
       (error: unknown) => {
         if (!this.#end.signal.aborted) throw error;
       },
@@ -203,7 +214,7 @@ export class Worker implements AsyncDisposable {
       }
     } catch (error) {
       if (signal.aborted) return;
-      console.error(`Handfast: the worker ${this.name} ends: ${messageOf(error)}`);
+      this.#printEnd(error);
       const drained = once(signal, "abort");
       this.#isTaking = false;
       this.#beginStop(0);
@@ -212,6 +223,10 @@ export class Worker implements AsyncDisposable {
     } finally {
       await this.#close();
     }
+  }
+
+  #printEnd(error: unknown): void {
+    console.error(`Handfast: the worker ${this.name} ends: ${messageOf(error)}`);
   }
 
   /** One waiting request, which also renews the leases. Returns whether it had a response. */
