@@ -37,6 +37,11 @@ const ask = { resource: "shop", call: "POST /ask" };
 await hf.outbox(undefined, prisma, { ask }, (client) => client.item.count());
 await hf.outbox(undefined, dataSource, { ask }, (manager) => manager.count(Account));
 
+await prisma.$transaction((tx) => hf.withCommit(tx).cancel("order-48"));
+await dataSource.transaction((manager) => hf.withCommit(manager).cancel("order-48"));
+await db.transaction((tx) => hf.withCommit(tx).cancel("order-48"));
+await hf.withCommit(dataSource.createQueryRunner()).cancel("order-48");
+
 // prisma.config.ts
 export default defineConfig({
   experimental: { externalTables: true },

@@ -23,7 +23,7 @@ import { echoService } from "../dist/test/support/service.js";
 
 const require = createRequire(import.meta.url);
 // The driver that Prisma's adapter brings along.
-const mariadb = createRequire(require.resolve("@prisma/adapter-mariadb"))("mariadb");
+export const mariadb = createRequire(require.resolve("@prisma/adapter-mariadb"))("mariadb");
 
 /** Declares a suite for each database. Its `stage` is filled before the tests run. */
 export function onEachDatabase(suite, settings, dialects = ["postgres", "mysql"]) {

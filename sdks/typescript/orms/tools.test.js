@@ -5,7 +5,7 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { promisify } from "node:util";
 
-import { createFenceTable, migrations } from "handfast";
+import { createFenceTable, migrations, outboxTable } from "handfast";
 import { defineConfig } from "prisma/config";
 
 import { onEachDatabase, openTypeorm } from "./support.js";
@@ -32,6 +32,7 @@ onEachDatabase((stage) => {
     const hf = stage.node.client;
     await stage.run((tx) => tx.step("a", "db", { do: { sql: [["INSERT INTO item VALUES (1)"]] } }));
     await createFenceTable(stage.db.pool);
+    await outboxTable.createTable(stage.db.pool);
     const projection = { name: "a", version: 1, tables: [], apply: () => null };
     await hf.events.projector(stage.db.pool, projection).catchUp();
     const ours = [...migrations.TABLES].sort();

@@ -20,6 +20,8 @@ import {
   pathOf,
   poll,
 } from "./client/outcome.js";
+import type { DatabaseHandle } from "./outbox-table/databases.js";
+import { WithCommit } from "./outbox-table/with-commit.js";
 import {
   type RunOptions,
   type SubmitOptions,
@@ -189,6 +191,16 @@ export class Handfast {
     warnOfUnknownOptions("outbox", options);
     const run = testMode.recorder ? recordOutbox : runOutbox;
     return run(this.transport, gid, pool, options, work);
+  }
+
+  /**
+   * Starts sagas, signals, cancels and delivers if and only if the open transaction of `db`
+   * commits. It only inserts into the table `handfast_outbox`, so it works while the node is down.
+   *
+   * @throws TypeError if `db` is of no supported driver or ORM.
+   */
+  withCommit(db: DatabaseHandle): WithCommit {
+    return new WithCommit(this.transport, db);
   }
 
   /** Stores a saga's definition. Storing the same one again changes nothing. */

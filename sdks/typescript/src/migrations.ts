@@ -7,6 +7,8 @@ export const TABLES: readonly string[] = [
   "handfast_barrier",
   "handfast_fence",
   "handfast_projection",
+  "handfast_outbox",
+  "handfast_outbox_owner",
 ];
 
 /** Where Handfast's tables are. */

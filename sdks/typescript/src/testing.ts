@@ -9,6 +9,7 @@ import { createInterface } from "node:readline";
 
 import { Backoff } from "./link/backoff.js";
 import { Handfast } from "./client.js";
+import { ProblemError } from "./errors.js";
 import { RetryLater } from "./handlers/retry-later.js";
 import type { AnySaga } from "./sagas/saga.js";
 import { Transport } from "./link/transport.js";
@@ -21,14 +22,16 @@ export {
   type Recording,
   recording,
 } from "./blocks/recording.js";
+export { readOutbox } from "./outbox-table/rows.js";
 
 const LOG_LINES_MAX = 200;
+const ENDED_STATES = ["committed", "aborted", "mixed"];
 
 /** The settings of a test's node. */
 export interface NodeOptions {
   /** The address of each resource, by its name. */
   resources?: Record<string, string>;
-  /** Any settings, such as `{ "transaction.timeout_ms": 3000 }`. */
+  /** Any settings, such as `{ "transaction.timeout_ms": 3000, "resources.shop.outbox": true }`. */
   settings?: Record<string, string | number | boolean>;
   /** More variables, for settings such as `signing_secret_env`. */
   env?: Record<string, string>;
@@ -91,12 +94,19 @@ export class TestNode implements AsyncDisposable {
   /**
    * Returns a run once it has ended, is stuck, or only waits. It skips the pauses between retries,
    * which moves the clock by seconds, or by minutes if an undo or delivery keeps failing.
+   *
+   * A queued run only waits if its delay is not over, or the run ahead of it has settled without
+   * ending. Rows in an outbox table are not waited for: a run that has not appeared is an error.
    */
   async settle(gid: string, timeoutMs = 60_000): Promise<wire.Transaction> {
     for (const backoff = new Backoff(5, 50, timeoutMs); ;) {
       const run = await this.client.get(gid);
-      if (["committed", "aborted", "mixed"].includes(run.state) || run.stuck) return run;
-      if (run.waiting?.length && (await this.#onlyWaits(gid))) return this.client.get(gid);
+      if (ENDED_STATES.includes(run.state) || run.stuck) return run;
+      if (run.queued) {
+        if (await this.#staysQueued(gid, run.queued, backoff.left())) return this.client.get(gid);
+      } else if (run.waiting?.length && (await this.#onlyWaits(gid))) {
+        return this.client.get(gid);
+      }
       const due = run.branches?.flatMap((branch) => branch.next_attempt_at_ms ?? []) ?? [];
       const pauseMs = due.length > 0 ? Math.min(...due) - Number(await this.advance(0)) : 0;
       if (pauseMs > 0) await this.advance(pauseMs);
@@ -136,6 +146,19 @@ export class TestNode implements AsyncDisposable {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.stop();
+  }
+
+  async #staysQueued(gid: string, queued: wire.QueuedRun, timeoutMs: number): Promise<boolean> {
+    const { behind, delayed_until_ms: dueMs, on_hold } = queued;
+    if (on_hold || (dueMs !== undefined && dueMs > Number(await this.advance(0)))) return true;
+    if (behind === undefined || behind === gid) return false;
+    const ahead = await this.settle(behind, timeoutMs).catch((error: unknown) => {
+      // The owner of a lease is no transaction.
+      if (error instanceof ProblemError && error.status < 500) return undefined;
+      throw error;
+    });
+    if (ahead && ENDED_STATES.includes(ahead.state)) return false;
+    return (await this.client.get(gid)).queued?.behind === behind;
   }
 
   async #onlyWaits(gid: string): Promise<boolean> {

@@ -66,6 +66,14 @@ export function unknown(
   return new UnknownError(why, { gid, askAt: transport.addresses.base() + pathOf(gid), ...more });
 }
 
+function describeQueued({ locks, key, delayed_until_ms }: wire.QueuedRun): string {
+  const parts = ["it is queued"];
+  if (locks.length > 0) parts.push(`for \`${locks.join("`, `")}\``);
+  if (key) parts.push(`under the key \`${key}\``);
+  if (delayed_until_ms) parts.push(`with a delay until ${new Date(delayed_until_ms).toJSON()}`);
+  return parts.join(" ");
+}
+
 function outcomeIn(transport: Transport, transaction: wire.Transaction): Outcome {
   const { gid, outcome, state } = transaction;
   if (outcome === "committed") return new Committed(gid, transaction);
@@ -74,7 +82,7 @@ function outcomeIn(transport: Transport, transaction: wire.Transaction): Outcome
   if (paused) return new PausedError(transaction, paused, transport.addresses.base() + pathOf(gid));
   const at = transaction.waiting?.[0]?.branch;
   let why = at ? `it waits at \`${at}\`` : `it is not decided yet, but ${state}`;
-  if (transaction.queued) why = `it is queued for \`${transaction.queued.locks.join("`, `")}\``;
+  if (transaction.queued) why = describeQueued(transaction.queued);
   const failing = transaction.branches?.find((one) => one.state === "working" && one.last_answer);
   if (failing) why += `; the last answer of \`${failing.name}\`: ${failing.last_answer}`;
   return unknown(transport, gid, why, { transaction });
@@ -108,6 +116,12 @@ export function orThrow(outcome: Outcome): Committed {
   throw outcome;
 }
 
+/** How long {@link poll} goes on. */
+interface PollOptions extends Pick<CallOptions, "timeoutMs" | "signal"> {
+  /** Whether a gid that the node does not know may still appear. */
+  mayBeMissing?: boolean;
+}
+
 /**
  * Polls until the outcome is known or `isEnough`, or the run is paused, for `timeoutMs` at most.
  * It follows a restarted run to its next try.
@@ -117,7 +131,7 @@ export function orThrow(outcome: Outcome): Committed {
 export async function poll(
   transport: Transport,
   gid: string,
-  { timeoutMs = transport.timeoutMs, signal: own }: Pick<CallOptions, "timeoutMs" | "signal">,
+  { timeoutMs = transport.timeoutMs, signal: own, mayBeMissing }: PollOptions,
   isEnough = (outcome: Outcome): boolean => outcome.outcome !== "unknown",
 ): Promise<Outcome> {
   const signal = waitSignal(own);
@@ -125,7 +139,8 @@ export async function poll(
   for (;;) {
     const call = await transport.call("GET", pathOf(gid), { timeoutMs: backoff.left(), signal });
     const refusal = refusalOf(call);
-    if (refusal) throw new ProblemError(refusal);
+    const isMissing = mayBeMissing && refusal?.code === "no_such_transaction";
+    if (refusal && !isMissing) throw new ProblemError(refusal);
     const found = call.answer?.json as wire.Transaction | undefined;
     if (found?.gid === gid && found.restarted_as) {
       const limits = { timeoutMs: backoff.left(), signal };
@@ -135,8 +150,8 @@ export async function poll(
         return unknown(transport, gid, `it was restarted: ${cause.message}`, { cause });
       });
     }
-    const seen =
-      found?.gid === gid ? outcomeIn(transport, found) : unknown(transport, gid, call.why);
+    const why = isMissing ? "it has not appeared at the node yet" : call.why;
+    const seen = found?.gid === gid ? outcomeIn(transport, found) : unknown(transport, gid, why);
     if (isEnough(seen) || seen instanceof PausedError || !(await backoff.wait(signal))) return seen;
   }
 }

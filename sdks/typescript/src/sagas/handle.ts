@@ -26,13 +26,17 @@ export interface WaitOptions {
 export class RunHandle<Outputs = unknown> {
   readonly #transport: Transport;
   readonly #saga: AnySaga | string;
+  /** A run that is started through the outbox table appears only when the node has read its row. */
+  readonly #mayBeMissing: boolean;
 
   constructor(
     transport: Transport,
     saga: AnySaga | string,
     readonly gid: string,
+    { mayBeMissing = false }: { mayBeMissing?: boolean } = {},
   ) {
     [this.#transport, this.#saga] = [transport, saga];
+    this.#mayBeMissing = mayBeMissing;
   }
 
   /**
@@ -49,7 +53,7 @@ export class RunHandle<Outputs = unknown> {
     const seen = await poll(
       this.#transport,
       this.gid,
-      { timeoutMs, signal },
+      { timeoutMs, signal, mayBeMissing: this.#mayBeMissing },
       ({ outcome, transaction }) => outcome !== "unknown" || isOther(transaction),
     );
     if (isOther(seen.transaction)) throw new TypeError(`${this.gid} is no run of the saga ${name}`);

@@ -49,6 +49,15 @@ export async function inputToSend(
   return withoutStored(given, input, () => storedDefaults(transport, name, settings.version, {}));
 }
 
+/** The checked input with all its defaults, since only the node knows which of them it has. */
+export async function inputWithDefaults(
+  { declaration: { settings } }: AnySaga,
+  given: unknown,
+): Promise<unknown> {
+  const input = await writeInput(settings.input, given ?? {}).catch(refuseInput);
+  return withoutStored(given, input, () => Promise.resolve([]));
+}
+
 async function withoutStored(
   given: unknown,
   { json, steady }: WrittenInput,
@@ -95,9 +104,16 @@ export async function startInCode(
     const isSameRequest = Number(version) === settings.version && !hasDefaults(input);
     if (saga !== name || isSameRequest) throw error;
     let refusal = error;
-    for (const json of repeatedInputs(input, first.input)) {
+    const inputs = [...repeatedInputs(input, first.input)];
+    const requests: wire.RunSaga[] = [];
+    for (const json of inputs) requests.push(await requestFor(json, Number(version)));
+    // A start through the outbox table has also sent the defaults that the node has.
+    if (input.steady.length > 0) {
+      requests.push({ ...run, input: inputs[0], version: Number(version) });
+    }
+    for (const request of requests) {
       try {
-        return await send(name, await requestFor(json, Number(version)));
+        return await send(name, request);
       } catch (next) {
         if (!mayHaveRun(next)) throw next;
         if (refusal.code !== "other_content") refusal = next;

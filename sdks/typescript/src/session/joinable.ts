@@ -42,6 +42,13 @@ export interface JoinTarget {
 
 const ORMS = [typeorm, prisma, prisma8, drizzle];
 
+const joinResults = new WeakSet<object>();
+
+/** Whether `join` has made this object of an ORM, which works only in its block's transaction. */
+export function isJoinResult(db: object): boolean {
+  return joinResults.has(db);
+}
+
 /** The pool, which lends no connection to an ORM that would misreport the outcome. */
 function withRefusals(pool: DriverPool): DriverPool {
   const refusal = (): Promise<never> | undefined => {
@@ -71,7 +78,9 @@ export function targetOf(source: object): JoinTarget | Promise<JoinTarget> {
             // The session may have begun with an earlier join of the same pool.
             await shared.requireLevel(level);
             const enter = block.entryTo(pool, shared);
-            return await enter(() => orm.handle(source, enter, block));
+            const joined = await enter(() => orm.handle(source, enter, block));
+            if (joined !== source) joinResults.add(joined as object);
+            return joined;
           }
         : (_, { client }) => client,
     };
