@@ -252,8 +252,9 @@ export class DefinitionStrings extends Strings {
     const branches = definition.branches.map((branch) => this.#names(this.branch(branch)));
     const locks = this.texts("locks");
     const labels = (given: unknown) => labelsOrNone(this.texts("labels")(given) as object);
+    const queue = (given: unknown) => mapFields(given, { key: this.texts("queue.key") });
     const whole = { ...this.durations(definition), branches };
-    return mapFields(whole, { locks, labels }) as wire.SagaDefinition;
+    return mapFields(whole, { locks, labels, queue }) as wire.SagaDefinition;
   }
 
   flow(definition: Templated<wire.FlowDefinition>): wire.FlowDefinition {

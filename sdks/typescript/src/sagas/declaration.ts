@@ -29,6 +29,7 @@ import { isOmitted, refusePromises, writeOutput } from "./values.js";
 const RETRY = { attempts: 10, within_ms: 900_000 };
 const TIMEOUT_MS_MAX = 86_400_000;
 const CONCURRENCY_MAX = 4096;
+const QUEUE_CONCURRENCY_MAX = 10_000;
 
 /** A function branch as its user has written it. */
 export type Declared = Pick<Served, "do" | "undo" | "concurrency"> &
@@ -87,6 +88,7 @@ export class Declaration {
       throw this.#mistake(`\`resource\` must name this service at the node; ${cure}`);
     }
     this.#checkUnions(settings.input, "input");
+    if (settings.queue != null) this.#checkQueue(settings.queue);
   }
 
   /** Such as `order@1`. */
@@ -246,6 +248,19 @@ export class Declaration {
     }
     if (!Number.isInteger(limit) || limit < 1 || limit > CONCURRENCY_MAX) {
       throw this.#mistake(`${field} must be a whole number from 1 to ${CONCURRENCY_MAX}`);
+    }
+  }
+
+  #checkQueue(queue: NonNullable<DefinitionSettings["queue"]>): void {
+    if (typeof queue === "object") this.#checkSpelling("`queue`", "queue", queue);
+    const { key, concurrency } = queue;
+    if (key == null && concurrency == null) {
+      throw this.#mistake("`queue` must be an object with `key`, `concurrency` or both");
+    }
+    if (concurrency == null) return;
+    if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > QUEUE_CONCURRENCY_MAX) {
+      const range = `a whole number from 1 to ${QUEUE_CONCURRENCY_MAX}`;
+      throw this.#mistake(`\`concurrency\` of \`queue\` must be ${range}`);
     }
   }
 
