@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import type pg from "pg";
 
-import type { AnySaga, CallHook, Handfast } from "../src/index.js";
+import { type AnySaga, type CallHook, Handfast, localTransaction } from "../src/index.js";
 import { recording } from "../src/testing.js";
 
 declare const hf: Handfast;
@@ -17,6 +17,16 @@ export async function placeOrder(): Promise<void> {
     await db.query("INSERT INTO orders VALUES ($1)", [51]);
     await tx.startSaga(booking, { gid: "booking-51", input: { seats: 2 } });
   });
+}
+
+export async function takeOrder(): Promise<void> {
+  const hf = new Handfast(undefined, { startWithoutNode: true, failFast: true });
+
+  const run = await localTransaction(pool, async (db) => {
+    await db.query("INSERT INTO orders VALUES ($1)", [52]);
+    return hf.withCommit(db).startSaga(booking, { gid: "booking-52", input: { seats: 2 } });
+  });
+  await run.result({ timeoutMs: 60_000 });
 }
 
 export async function work(): Promise<void> {
