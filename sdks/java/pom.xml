@@ -30,6 +30,7 @@
     <druid.version>1.2.27</druid.version>
     <dynamic-datasource.version>4.3.1</dynamic-datasource.version>
     <feign.version>13.6</feign.version>
+    <hibernate6.version>6.6.53.Final</hibernate6.version>
     <hikari.version>7.1.0</hikari.version>
     <jackson2.version>2.23.0</jackson2.version>
     <jackson3.version>3.3.0</jackson3.version>

@@ -28,7 +28,8 @@ public final class Cut implements AutoCloseable {
     NodeRequest request =
         NodeRequest.of("POST", "/v1/cuts", Map.of(Wire.TakeCut.RESOURCES, resources));
     // A cut changes no data, so without its response it has failed, as a GET has.
-    this.cut = NodeCalls.decode(transport.send(request.nodeTime(Request.DEFAULT_VOTES)), "GET");
+    this.cut =
+        NodeCalls.decode(transport.sendOrFailFast(request.nodeTime(Request.DEFAULT_VOTES)), "GET");
   }
 
   /** Borrows a connection that reads the cut, until the cut is closed. */

@@ -22,8 +22,13 @@ import java.util.UUID;
  * values afterwards.
  *
  * @param isDefinition whether it is for a saga that the node stores
+ * @param readsTemplates whether the node reads templates in it, which it does not in an outbox row
  */
-record Encoder(JsonCodec codec, boolean isDefinition) {
+record Encoder(JsonCodec codec, boolean isDefinition, boolean readsTemplates) {
+  Encoder(JsonCodec codec, boolean isDefinition) {
+    this(codec, isDefinition, true);
+  }
+
   Map<String, Object> encode(Fields part) {
     if (!isDefinition && part.fields.containsKey(Wire.Branch.ON_EXHAUSTED)) {
       throw new IllegalArgumentException(
@@ -63,7 +68,7 @@ record Encoder(JsonCodec codec, boolean isDefinition) {
     } else if (value instanceof Fields.EventData data) {
       return eventData(Values.wholeTree(codec, data.value()));
     } else if (value instanceof Fields.WithTemplates wrapped) {
-      return exact(wrapped.value(), true);
+      return exact(wrapped.value(), readsTemplates);
     } else if (value instanceof Fields.WithTemplatesInSagas wrapped) {
       return exact(wrapped.value(), isDefinition);
     }
@@ -122,7 +127,9 @@ record Encoder(JsonCodec codec, boolean isDefinition) {
   }
 
   private Object argument(Object arg, boolean isInCall) {
-    if (arg instanceof Template template) {
+    if (!readsTemplates) {
+      return plainArgument(arg);
+    } else if (arg instanceof Template template) {
       String expression = Template.wholeExpression(template.toString());
       if (expression == null) {
         throw new IllegalArgumentException(

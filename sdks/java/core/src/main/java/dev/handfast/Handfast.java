@@ -3,13 +3,14 @@ package dev.handfast;
 import dev.handfast.internal.Backoff;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
-import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Trace;
 import dev.handfast.internal.Transport;
 import dev.handfast.internal.Wire;
+import dev.handfast.internal.jdbc.OutboxConnection;
 import java.net.http.HttpClient;
 import java.nio.file.Path;
+import java.sql.Connection;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
@@ -46,6 +47,7 @@ public final class Handfast {
   final NodeCalls calls;
   final SessionLeases leases;
   final StartWarning startWarning = new StartWarning();
+  final boolean startsWithoutNode;
   private final JsonCodec codec;
   private final BlockRunner runner;
 
@@ -55,8 +57,14 @@ public final class Handfast {
     calls =
         new NodeCalls(
             new Transport(
-                settings.urls, settings.tokenSource(), settings.timeout, settings.http, trace));
+                settings.urls,
+                settings.tokenSource(),
+                settings.timeout,
+                settings.http,
+                trace,
+                settings.failsFast));
     leases = new SessionLeases(calls.transport);
+    startsWithoutNode = settings.startsWithoutNode;
     codec = settings.codec;
     runner = settings.runner;
   }
@@ -111,7 +119,7 @@ public final class Handfast {
       }
       number++;
       if (opener.isTaken() && number % SKIP_EVERY == 0) {
-        number = latestTry(key, number);
+        number = calls.latestTry(key, number);
       }
     }
   }
@@ -139,26 +147,6 @@ public final class Handfast {
       throw new AlreadyCommittedException(result);
     }
     return value.get();
-  }
-
-  /** The highest try that the node lists, from a number on. All tries before that have aborted. */
-  private int latestTry(String key, int from) {
-    String prefix = Names.gidOfTry(key, from).replaceFirst("[0-9]+$", "");
-    String path = NodeCalls.TRANSACTIONS + "?prefix=" + Transport.escape(prefix);
-    Response response = calls.transport.send(NodeRequest.of("GET", path, null));
-    JsonObject page = response.isSuccess() ? JsonObject.parse(response.body()) : null;
-    int latest = from;
-    // Without the list, the caller only takes longer.
-    for (JsonObject line :
-        page == null ? List.<JsonObject>of() : page.objects(Wire.TransactionPage.TRANSACTIONS)) {
-      String gid = line.text(Wire.TransactionLine.GID);
-      String digits = gid.substring(Math.min(prefix.length(), gid.length()));
-      if (digits.matches("[0-9]{1,4}")
-          && Names.gidOfTry(key, Integer.parseInt(digits)).equals(gid)) {
-        latest = Math.max(latest, Integer.parseInt(digits));
-      }
-    }
-    return latest;
   }
 
   private Result runBlock(Opener opener, Block block) {
@@ -218,7 +206,8 @@ public final class Handfast {
         NodeCalls.TRANSACTIONS,
         Map.of(),
         encodeWhole(request),
-        request.stepsTime().plus(request.votesTime()));
+        request.stepsTime().plus(request.votesTime()),
+        Duration.ZERO);
   }
 
   /** Is {@link #run}, but returns the gid as soon as the node has the transaction. */
@@ -227,12 +216,13 @@ public final class Handfast {
   }
 
   /**
-   * Runs a stored saga, and waits for its outcome: for 30 s, and then the client's timeout. The
-   * same gid with the same input is the same run.
+   * Runs a stored saga, and waits for its outcome: for its delay, 30 s, and then the client's
+   * timeout. The same gid with the same input is the same run.
    */
   public Result runSaga(SagaRun run) {
     startWarning.noteStart(run.name);
-    return run(run.path(), run.headers, encode(run), Branch.DEFAULT_STEP);
+    Duration delay = run.duration(Wire.RunSaga.DELAY_MS, Duration.ZERO);
+    return run(run.path(), run.headers, encode(run), Branch.DEFAULT_STEP, delay);
   }
 
   /**
@@ -242,6 +232,19 @@ public final class Handfast {
   public String startSaga(SagaRun run) {
     startWarning.noteStart(run.name);
     return start(run.path(), run.headers, encode(run), Duration.ZERO);
+  }
+
+  /** Writes requests to the outbox table, in the transaction that the connection is in. */
+  public WithCommit withCommit(Connection connection) {
+    return new WithCommit(this, OutboxConnection.of(connection));
+  }
+
+  /**
+   * Is {@link #withCommit(Connection)} for Hibernate's {@code EntityManager}, {@code Session} or
+   * {@code StatelessSession}. The parameter has no JPA type, because the SDK runs without JPA.
+   */
+  public WithCommit withCommit(Object entityManager) {
+    return new WithCommit(this, OutboxConnection.of(entityManager));
   }
 
   /**
@@ -294,10 +297,8 @@ public final class Handfast {
    */
   public void cancel(String gid, String reason) {
     Response response =
-        calls.post(
-            NodeCalls.pathOf(gid) + ":abort",
-            Map.of(Wire.AbortTransaction.REASON, reason),
-            Duration.ZERO);
+        calls.postOrFailFast(
+            gid, ":abort", Map.of(Wire.AbortTransaction.REASON, reason), Duration.ZERO);
     if (Outcome.of(gid, response).isAborted()) {
       return;
     }
@@ -318,7 +319,7 @@ public final class Handfast {
 
   private Receipt command(String gid, String verb, Object body) {
     JsonObject receipt =
-        NodeCalls.decode(calls.post(NodeCalls.pathOf(gid) + verb, body, Duration.ZERO), "POST");
+        NodeCalls.decode(calls.postOrFailFast(gid, verb, body, Duration.ZERO), "POST");
     return new Receipt(
         receipt.text(Wire.Receipt.GID),
         receipt.text(Wire.Receipt.BRANCH),
@@ -338,7 +339,11 @@ public final class Handfast {
   }
 
   private Result run(
-      String path, Map<String, String> headers, Map<String, Object> body, Duration nodeTime) {
+      String path,
+      Map<String, String> headers,
+      Map<String, Object> body,
+      Duration nodeTime,
+      Duration delay) {
     long began = System.nanoTime();
     Response response = calls.postNamed(path, headers, body, nodeTime);
     Outcome seen =
@@ -349,7 +354,10 @@ public final class Handfast {
       throw Outcome.failureOf(response);
     } else if (seen.isRunning()) {
       Duration left =
-          nodeTime.plus(calls.transport.timeout()).minusNanos(System.nanoTime() - began);
+          nodeTime
+              .plus(delay)
+              .plus(calls.transport.timeout())
+              .minusNanos(System.nanoTime() - began);
       seen = calls.pollNewestTry(seen.gid(), left);
     }
     return seen.result(false, codec);
@@ -378,6 +386,8 @@ public final class Handfast {
         };
     private HttpClient http;
     private Supplier<Map<String, String>> trace;
+    private boolean startsWithoutNode;
+    private boolean failsFast;
 
     private Builder(String urls) {
       this.urls = Objects.requireNonNull(urls, "the node's address is null");
@@ -420,6 +430,25 @@ public final class Handfast {
         throw new IllegalArgumentException("the timeout cannot be negative");
       }
       this.timeout = timeout;
+      return this;
+    }
+
+    /**
+     * Lets workers, consumers and the registration of sagas start while the node is down. They then
+     * connect in the background. The default is false: their start throws.
+     */
+    public Builder startWithoutNode(boolean isOn) {
+      this.startsWithoutNode = isOn;
+      return this;
+    }
+
+    /**
+     * While the last attempt to connect has failed at each address, a call throws {@link
+     * UnreachableException} at once. Commits, aborts, waits, workers and consumers keep their
+     * retries. The default is false.
+     */
+    public Builder failFast(boolean isOn) {
+      this.failsFast = isOn;
       return this;
     }
 

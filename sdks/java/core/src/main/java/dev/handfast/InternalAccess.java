@@ -7,8 +7,10 @@ import dev.handfast.internal.Transport;
 import dev.handfast.internal.Wire;
 import dev.handfast.internal.jdbc.BorrowedConnection;
 import dev.handfast.internal.jdbc.Guard;
+import dev.handfast.internal.jdbc.OutboxConnection;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -59,8 +61,29 @@ final class InternalAccess extends Internals {
   }
 
   @Override
-  public void warnOfStarts(Handfast client, BooleanSupplier isInTransaction) {
+  public void warnOfStarts(Handfast client, BooleanSupplier isInTransaction, String alternative) {
+    client.startWarning.frameworkAlternative = alternative;
     client.startWarning.isInFrameworkTransaction = isInTransaction;
+  }
+
+  @Override
+  public boolean startsWithoutNode(Handfast client) {
+    return client.startsWithoutNode;
+  }
+
+  @Override
+  public WithCommit withCommit(Handfast client, OutboxConnection connection) {
+    return new WithCommit(client, connection);
+  }
+
+  @Override
+  public JsonCodec codec(WithCommit withCommit) {
+    return withCommit.client.codec();
+  }
+
+  @Override
+  public Result awaitPending(Handfast client, String gid, Duration within) {
+    return client.calls.pollPendingRun(gid, within).unlessRefused().result(false, client.codec());
   }
 
   @Override

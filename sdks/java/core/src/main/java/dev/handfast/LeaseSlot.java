@@ -106,7 +106,8 @@ final class LeaseSlot {
 
   private Start ask(PendingRequest request, Duration deadline) {
     try {
-      Response response = transport.send(NodeRequest.of("POST", SessionLease.PATH, body()));
+      Response response =
+          transport.sendOrFailFast(NodeRequest.of("POST", SessionLease.PATH, body()));
       if (response.status() == 0 || response.status() >= 500) {
         request.failure = Interrupts.isSet() ? null : response.why();
         throw new UnreachableException(response.why());

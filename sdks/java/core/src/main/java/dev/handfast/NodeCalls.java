@@ -54,6 +54,22 @@ final class NodeCalls {
     return transport.send(NodeRequest.of("POST", path, body).nodeTime(nodeTime));
   }
 
+  /** Is {@link #post} for a request that {@link Transport#sendOrFailFast} may take. */
+  Response postOrFailFast(String gid, String pathSuffix, Object body, Duration nodeTime) {
+    NodeRequest request = NodeRequest.of("POST", pathOf(gid) + pathSuffix, body);
+    return transport.sendOrFailFast(request.nodeTime(nodeTime));
+  }
+
+  /** Opens a leased transaction. A repeat keeps its retries, since the first may have arrived. */
+  Response postOpen(String gid, Object body, boolean isRepeat) {
+    NodeRequest request = NodeRequest.of("POST", pathOf(gid) + ":open", body);
+    return isRepeat ? transport.send(request) : transport.sendOrFailFast(request);
+  }
+
+  String newGid() {
+    return gidPrefix + Names.random();
+  }
+
   /** Sends a request that tidies up, even if the thread is interrupted. */
   Response postToTidyUp(String path, Object body, Map<String, String> headers) {
     boolean hurries = Interrupts.isSet() && AFTER_INTERRUPT.compareTo(transport.timeout()) < 0;
@@ -73,11 +89,11 @@ final class NodeCalls {
     // The body is encoded when the request is sent, and so has the gid of that moment.
     NodeRequest request = NodeRequest.of("POST", path, body).headers(headers).nodeTime(nodeTime);
     if (body.containsKey(Wire.BeginTransaction.GID)) {
-      return transport.send(request);
+      return transport.sendOrFailFast(request);
     }
-    String gid = gidPrefix + Names.random();
+    String gid = newGid();
     body.put(Wire.BeginTransaction.GID, gid);
-    Response response = transport.send(request);
+    Response response = transport.sendOrFailFast(request);
     if (!response.code().equals("out_of_scope") || response.mayHaveArrived()) {
       return response;
     }
@@ -87,7 +103,7 @@ final class NodeCalls {
     }
     gidPrefix = prefixes.get(0);
     body.put(Wire.BeginTransaction.GID, prefixes.get(0) + Names.random());
-    return transport.send(request);
+    return transport.sendOrFailFast(request);
   }
 
   /** Repeats the request while the node does not know whether the branch is added. */
@@ -95,7 +111,7 @@ final class NodeCalls {
     NodeRequest request =
         NodeRequest.of("POST", pathOf(gid) + "/branches", body).headers(headers).nodeTime(nodeTime);
     Backoff backoff = new Backoff(Duration.ofMillis(20), nodeTime.plus(transport.timeout()));
-    Response response = transport.send(request);
+    Response response = transport.sendOrFailFast(request);
     while (response.status() == 202 && backoff.pause()) {
       response = transport.send(request).afterLostAttempt();
     }
@@ -170,6 +186,40 @@ final class NodeCalls {
       }
     }
     return seen;
+  }
+
+  /** Is {@link #pollNewestTry} for a run whose start may still be in an outbox table. */
+  Outcome pollPendingRun(String gid, Duration within) {
+    Backoff backoff = new Backoff(Duration.ofMillis(5), within);
+    while (true) {
+      Outcome seen = pollNewestTry(gid, backoff.left());
+      if (!(seen.refusal() instanceof ProblemException problem)
+          || !problem.code().equals("no_such_transaction")) {
+        return seen;
+      } else if (!backoff.pause()) {
+        return new Outcome(gid, null, "the run has not appeared at the node yet", null);
+      }
+    }
+  }
+
+  /** The highest try that the node lists, from a number on. All tries before that have aborted. */
+  int latestTry(String key, int from) {
+    String prefix = Names.gidOfTry(key, from).replaceFirst("[0-9]+$", "");
+    String path = TRANSACTIONS + "?prefix=" + Transport.escape(prefix);
+    Response response = transport.sendOrFailFast(NodeRequest.of("GET", path, null));
+    JsonObject page = response.isSuccess() ? JsonObject.parse(response.body()) : null;
+    int latest = from;
+    // Without the list, the caller only takes longer.
+    for (JsonObject line :
+        page == null ? List.<JsonObject>of() : page.objects(Wire.TransactionPage.TRANSACTIONS)) {
+      String gid = line.text(Wire.TransactionLine.GID);
+      String digits = gid.substring(Math.min(prefix.length(), gid.length()));
+      if (digits.matches("[0-9]{1,4}")
+          && Names.gidOfTry(key, Integer.parseInt(digits)).equals(gid)) {
+        latest = Math.max(latest, Integer.parseInt(digits));
+      }
+    }
+    return latest;
   }
 
   /** Waits for a transaction that has begun, so a refusal to tell says nothing about it. */

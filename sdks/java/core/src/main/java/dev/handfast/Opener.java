@@ -145,7 +145,7 @@ final class Opener implements Member {
       }
       owner = owner == null ? Names.random() : owner;
       Object body = Map.of(Wire.OpenLeased.OWNER, owner, Wire.OpenLeased.LEASED, leased.work());
-      Response response = calls.post(NodeCalls.pathOf(gid) + ":open", body, Duration.ZERO);
+      Response response = calls.postOpen(gid, body, state == BlockState.OPENING);
       if (response.isSuccess() || response.mayHaveArrived()) {
         state = BlockState.OPENING;
       }
@@ -190,7 +190,7 @@ final class Opener implements Member {
     if (branch.hasSql()) {
       hasWrites = true;
     }
-    Response response = calls.post(NodeCalls.pathOf(gid) + "/branches", body, branch.nodeTime());
+    Response response = calls.postOrFailFast(gid, "/branches", body, branch.nodeTime());
     Outcome seen = Outcome.of(gid, response).unlessRefused();
     Predicate<Outcome> isEnough = outcome -> outcome.isKnown() || reached(outcome, branch) != null;
     // The transaction's deadline ends a wait, so only a silent node ends this loop.

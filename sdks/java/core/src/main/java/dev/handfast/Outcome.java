@@ -4,6 +4,8 @@ import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Wire;
+import java.time.Instant;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 
@@ -148,15 +150,28 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
               + view.objects(Wire.Transaction.WAITING).get(0).text(Wire.Waiting.BRANCH)
               + "`");
     } else if (view != null && view.object(Wire.Transaction.QUEUED) != null) {
-      var locks = view.object(Wire.Transaction.QUEUED).texts(Wire.QueuedRun.LOCKS);
-      return new UnknownOutcomeException(
-          gid, "it is queued for `" + String.join("`, `", locks) + "`");
+      return new UnknownOutcomeException(gid, describeQueued(view.object(Wire.Transaction.QUEUED)));
     }
     return new UnknownOutcomeException(
         gid,
         view == null
             ? why
             : "it is not decided yet, but " + view.text(Wire.Transaction.STATE) + lastFailure());
+  }
+
+  private static String describeQueued(JsonObject queued) {
+    StringBuilder text = new StringBuilder("it is queued");
+    List<String> locks = queued.texts(Wire.QueuedRun.LOCKS);
+    if (!locks.isEmpty()) {
+      text.append(" for `").append(String.join("`, `", locks)).append('`');
+    }
+    if (!queued.text(Wire.QueuedRun.KEY).isEmpty()) {
+      text.append(" under the key `").append(queued.text(Wire.QueuedRun.KEY)).append('`');
+    }
+    if (queued.get(Wire.QueuedRun.DELAYED_UNTIL_MS) instanceof Long time) {
+      text.append(", with a delay until ").append(Instant.ofEpochMilli(time));
+    }
+    return text.toString();
   }
 
   private String lastFailure() {

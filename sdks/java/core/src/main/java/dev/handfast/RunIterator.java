@@ -27,7 +27,7 @@ final class RunIterator implements Iterator<RunSummary> {
   public boolean hasNext() {
     while (!lines.hasNext() && nextPage != null) {
       NodeRequest request = NodeRequest.of("GET", nextPage.path(), null);
-      JsonObject page = NodeCalls.decode(transport.send(request), "GET");
+      JsonObject page = NodeCalls.decode(transport.sendOrFailFast(request), "GET");
       lines = page.objects(Wire.TransactionPage.TRANSACTIONS).iterator();
       unchecked.addAll(page.texts(Wire.TransactionPage.UNCHECKED));
       nextPage =

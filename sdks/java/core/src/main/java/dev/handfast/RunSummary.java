@@ -63,7 +63,7 @@ public final class RunSummary {
     return line.objects(Wire.TransactionLine.STEPS).stream().map(Step::new).toList();
   }
 
-  /** It is empty unless the run waits for its locks. Its state is {@code running} then. */
+  /** It is empty unless the run waits for its turn. Its state is {@code running} then. */
   public Optional<Queued> queued() {
     return Optional.ofNullable(line.object(Wire.TransactionLine.QUEUED)).map(Queued::new);
   }
@@ -93,6 +93,18 @@ public final class RunSummary {
     /** The locks for which it waits. */
     public List<String> locks() {
       return queued.texts(Wire.QueuedRun.LOCKS);
+    }
+
+    /** Its key, if its saga has a queue. It is the empty text if that queue has no key. */
+    public Optional<String> key() {
+      return Optional.ofNullable((String) queued.get(Wire.QueuedRun.KEY));
+    }
+
+    /** When its delay ends, if it has one. */
+    public Optional<Instant> delayedUntil() {
+      return queued.get(Wire.QueuedRun.DELAYED_UNTIL_MS) instanceof Long time
+          ? Optional.of(Instant.ofEpochMilli(time))
+          : Optional.empty();
     }
   }
 

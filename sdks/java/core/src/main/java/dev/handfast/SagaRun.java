@@ -2,6 +2,8 @@ package dev.handfast;
 
 import dev.handfast.internal.Transport;
 import dev.handfast.internal.Wire;
+import java.time.Duration;
+import java.util.LinkedHashMap;
 import java.util.Map;
 import java.util.Objects;
 
@@ -48,6 +50,11 @@ public final class SagaRun extends Fields {
     return new SagaRun(this.name, headers, plusLabel(name, text));
   }
 
+  /** The run exists at once, and stays queued for this time. */
+  public SagaRun delay(Duration time) {
+    return new SagaRun(name, headers, plus(Wire.RunSaga.DELAY_MS, time));
+  }
+
   /** See {@link Request#ack}. */
   public SagaRun ack(String ack) {
     return new SagaRun(name, headers, plus(Wire.RunSaga.ACK, ack));
@@ -57,12 +64,21 @@ public final class SagaRun extends Fields {
     return new SagaRun(name, value, fields);
   }
 
+  SagaRun withoutInput() {
+    Map<String, Object> others = new LinkedHashMap<>(fields);
+    others.remove(Wire.RunSaga.INPUT);
+    return new SagaRun(name, headers, others);
+  }
+
   Call toStart() {
     if (!fields.containsKey(Wire.RunSaga.GID)) {
       throw new IllegalArgumentException(
           "the start of `" + name + "` needs a gid, which makes it happen once: use SagaRun.gid");
     } else if (fields.containsKey(Wire.RunSaga.ACK)) {
       throw new IllegalArgumentException("nothing waits for the started run: remove its `ack`");
+    } else if (fields.containsKey(Wire.RunSaga.DELAY_MS)) {
+      throw new IllegalArgumentException(
+          "this start is a delivery, which has the delay: use Branch.start(name, run).delay(time)");
     }
     Call call = Call.of("START /" + name).body(fields);
     for (Map.Entry<String, String> header : headers.entrySet()) {

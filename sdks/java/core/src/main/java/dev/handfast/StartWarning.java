@@ -21,6 +21,9 @@ final class StartWarning {
   /** Whether the thread has a framework's transaction, which the client may not know yet. */
   volatile BooleanSupplier isInFrameworkTransaction = () -> false;
 
+  /** The expression through which a start joins the framework's transaction. */
+  volatile String frameworkAlternative;
+
   static void noteBegin(Transaction transaction) {
     openOnThisThread().add(new WeakReference<>(transaction));
   }
@@ -41,8 +44,7 @@ final class StartWarning {
       String message =
           "saga `%s` is started inside a transaction, and runs even if that rolls back: to start"
               + " it with the commit, use `%2$s.startSaga(run)` or `saga.start(%2$s, gid, input)`";
-      LOG.log(
-          Level.WARNING, message.formatted(saga, isInFramework ? "transactions.current()" : "tx"));
+      LOG.log(Level.WARNING, message.formatted(saga, isInFramework ? frameworkAlternative : "tx"));
     }
   }
 }

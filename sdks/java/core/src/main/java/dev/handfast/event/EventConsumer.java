@@ -2,6 +2,9 @@ package dev.handfast.event;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import dev.handfast.Handfast;
+import dev.handfast.internal.Internals;
+import dev.handfast.internal.NodeWait;
 import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -15,6 +18,7 @@ import java.util.concurrent.ExecutionException;
 public abstract sealed class EventConsumer implements AutoCloseable permits GroupWorker, ReadModel {
   static final System.Logger LOG = System.getLogger("dev.handfast");
 
+  private final Handfast client;
   private final String name;
   private volatile CompletableFuture<Void> end = CompletableFuture.completedFuture(null);
   private volatile boolean isStopping;
@@ -25,27 +29,41 @@ public abstract sealed class EventConsumer implements AutoCloseable permits Grou
     void run(Connection connection, StoredEvent event) throws Exception;
   }
 
-  EventConsumer(String name) {
+  EventConsumer(Handfast client, String name) {
+    this.client = client;
     this.name = name;
   }
 
   /** Creates what it needs, and returns the loop, which ends once {@link #isStopping}. */
   abstract Runnable prepare() throws SQLException;
 
-  /** Begins to handle events. It throws if the node or the database is away, or refuses it. */
+  /**
+   * Begins to handle events. It throws if the node or the database is away, or refuses it. If the
+   * node is down and the client has {@code startWithoutNode}, it returns, and connects in the
+   * background; a refusal then fails {@link #ended}.
+   */
   public synchronized EventConsumer start() {
     checkNotStarted();
     isStopping = false;
-    Runnable loop;
-    try {
-      loop = prepare();
-    } catch (SQLException e) {
-      throw new IllegalStateException(this + " cannot use its database: " + e.getMessage(), e);
-    }
+    Runnable loop = Internals.get().startsWithoutNode(client) ? prepareNowOrLater() : prepareNow();
     CompletableFuture<Void> ofThisStart = new CompletableFuture<>();
     end = ofThisStart;
     newThread(() -> run(loop, ofThisStart)).start();
     return this;
+  }
+
+  private Runnable prepareNow() {
+    try {
+      return prepare();
+    } catch (SQLException e) {
+      throw new IllegalStateException(this + " cannot use its database: " + e.getMessage(), e);
+    }
+  }
+
+  private Runnable prepareNowOrLater() {
+    NodeWait<Runnable> wait = NodeWait.afterProbe(client, name, this::prepareNow);
+    Runnable waitAndLoop = () -> wait.await(this::isStopping).ifPresent(Runnable::run);
+    return wait.tryOnce().orElse(waitAndLoop);
   }
 
   private void run(Runnable loop, CompletableFuture<Void> ofThisStart) {

@@ -37,11 +37,22 @@ public final class EventStore {
 
   final Transport transport;
   final JsonCodec codec;
+  private final boolean mayFailFast;
 
   /** Some events, and the position up to which the node has looked. */
   record Page(List<StoredEvent> events, long next) {}
 
   public EventStore(Handfast client) {
+    this(client, true);
+  }
+
+  /** A consumer keeps its retries, whatever the client's option {@code failFast} says. */
+  static EventStore forConsumer(Handfast client) {
+    return new EventStore(client, false);
+  }
+
+  private EventStore(Handfast client, boolean mayFailFast) {
+    this.mayFailFast = mayFailFast;
     this.transport = Internals.get().transport(client);
     this.codec = client.codec();
   }
@@ -65,7 +76,7 @@ public final class EventStore {
   Appended send(Map<String, Object> append) {
     NodeRequest request = NodeRequest.of("POST", "/v1/events:append", append);
     Backoff backoff = new Backoff(FIRST_PAUSE, transport.timeout());
-    Response response = transport.send(request);
+    Response response = sendFirst(request);
     // A transaction may hold the stream for a moment.
     while (isPassingRefusal(response) && backoff.pause()) {
       Response again = transport.send(request.timeout(backoff.left()));
@@ -85,6 +96,10 @@ public final class EventStore {
         done.number(Wire.AppendedEvents.POSITION),
         Map.copyOf(versions),
         done.flag(Wire.AppendedEvents.REPEATED));
+  }
+
+  private Response sendFirst(NodeRequest request) {
+    return mayFailFast ? transport.sendOrFailFast(request) : transport.send(request);
   }
 
   private static boolean isPassingRefusal(Response response) {
@@ -118,7 +133,7 @@ public final class EventStore {
             if (from > last) {
               return null;
             }
-            Response response = transport.send(NodeRequest.of("GET", path + "&from=" + from, null));
+            Response response = sendFirst(NodeRequest.of("GET", path + "&from=" + from, null));
             if (response.code().equals("no_such_stream")) {
               return null;
             }
@@ -196,7 +211,7 @@ public final class EventStore {
       // Unlike the lists `types` and `tags`, a query can have names with commas.
       path += "&query=" + URLEncoder.encode(Json.write(List.of(filter.query())), UTF_8);
     }
-    return transport.send(NodeRequest.of("GET", path, null).nodeTime(wait));
+    return sendFirst(NodeRequest.of("GET", path, null).nodeTime(wait));
   }
 
   private Page pageIn(Response response, EventFilter filter) {
@@ -215,6 +230,6 @@ public final class EventStore {
   }
 
   private JsonObject get(String path) {
-    return Internals.get().decode(transport.send(NodeRequest.of("GET", path, null)), "GET");
+    return Internals.get().decode(sendFirst(NodeRequest.of("GET", path, null)), "GET");
   }
 }

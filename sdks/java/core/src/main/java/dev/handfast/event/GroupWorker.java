@@ -59,8 +59,8 @@ public final class GroupWorker extends EventConsumer {
   }
 
   private GroupWorker(Handfast client, ConsumerGroup group, Handler handler) {
-    super("group " + group.name);
-    this.store = new EventStore(client);
+    super(client, "group " + group.name);
+    this.store = EventStore.forConsumer(client);
     this.group = group;
     this.path = "/v1/groups/" + Transport.escape(group.name);
     this.handler = Objects.requireNonNull(handler, "handler");

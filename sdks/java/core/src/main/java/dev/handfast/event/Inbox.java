@@ -59,7 +59,7 @@ final class Inbox implements GroupWorker.Handler {
       throw new IllegalArgumentException(
           "the group's name `" + name + "` must be 1 to 64 letters, digits and . _ - :");
     }
-    this.store = new EventStore(client);
+    this.store = EventStore.forConsumer(client);
     this.name = name;
     this.dataSource = database.dataSource();
     this.barrier = new Barrier(dataSource, client.codec());

@@ -40,12 +40,12 @@ public final class ReadModel extends EventConsumer {
 
   private ReadModel(
       Handfast client, String name, EventFilter filter, Database database, Work work) {
-    super("read model " + name);
+    super(client, "read model " + name);
     if (!name.matches("[a-z][a-z0-9_]{0,47}")) {
       throw new IllegalArgumentException(
           "the name `" + name + "` must be up to 48 of a-z, 0-9 and _, and begin with a letter");
     }
-    this.store = new EventStore(client);
+    this.store = EventStore.forConsumer(client);
     this.row = new ProjectionRow(name);
     this.filter = Objects.requireNonNull(filter, "filter");
     this.source = database.dataSource();

@@ -144,7 +144,8 @@ final class Keys {
     }
     Map<String, String> route = Fingerprint.ofRoute(rule, head, polled.group(2), polled.group(3));
     Response response =
-        ask(key, plus(bodyOf(route, Fingerprint.callerOf(rule, head)), Wire.BeginKey.LOOK, true));
+        askOrFailFast(
+            key, plus(bodyOf(route, Fingerprint.callerOf(rule, head)), Wire.BeginKey.LOOK, true));
     JsonObject done = bodyIn(response);
     if (done != null) {
       return Reply.replayed(rule, done);
@@ -205,15 +206,23 @@ final class Keys {
   }
 
   private Response ask(String key, Map<String, Object> body) {
+    return transport.send(beginRequest(key, body));
+  }
+
+  private Response askOrFailFast(String key, Map<String, Object> body) {
+    return transport.sendOrFailFast(beginRequest(key, body));
+  }
+
+  private NodeRequest beginRequest(String key, Map<String, Object> body) {
     Duration wait = Duration.ofMillis((Long) body.getOrDefault(Wire.BeginKey.WAIT_MS, 0L));
     String path = pathOf(service, key) + ":begin";
-    return transport.send(NodeRequest.of("POST", path, body).nodeTime(wait));
+    return NodeRequest.of("POST", path, body).nodeTime(wait);
   }
 
   private Response askAndWait(String key, Map<String, Object> begin, Duration wait) {
     long began = System.nanoTime();
     // The first request does not wait, so that a node that is away is noticed in time.
-    Response response = ask(key, begin);
+    Response response = askOrFailFast(key, begin);
     boolean wasLast = false;
     while (response.code().equals("key_running") && !wasLast) {
       long leftMillis = Durations.wholeMillis(wait.minusNanos(System.nanoTime() - began));

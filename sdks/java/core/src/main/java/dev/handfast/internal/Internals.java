@@ -7,13 +7,17 @@ import dev.handfast.JsonCodec;
 import dev.handfast.NewEvent;
 import dev.handfast.OpenTransaction;
 import dev.handfast.Request;
+import dev.handfast.Result;
 import dev.handfast.SagaRun;
 import dev.handfast.Transaction;
 import dev.handfast.UnknownOutcomeException;
+import dev.handfast.WithCommit;
 import dev.handfast.internal.jdbc.BorrowedConnection;
 import dev.handfast.internal.jdbc.Guard;
+import dev.handfast.internal.jdbc.OutboxConnection;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.function.BooleanSupplier;
@@ -21,6 +25,9 @@ import java.util.function.Function;
 
 /** Gives the SDK's other packages what the public types keep from applications. */
 public abstract class Internals {
+  /** The header with the prefix of the route whose responses the SDK marks. */
+  public static final String MARKED_ROUTE = "Handfast-Marked-Route";
+
   private static volatile Internals instance;
 
   protected Internals() {}
@@ -79,8 +86,22 @@ public abstract class Internals {
   /** Is {@link Transaction#startSaga}, so a failure to write the input aborts too. */
   public abstract void startSaga(Transaction transaction, Function<JsonCodec, SagaRun> run);
 
-  /** Lets the client also warn of its own starts inside a framework's transaction. */
-  public abstract void warnOfStarts(Handfast client, BooleanSupplier isInTransaction);
+  /**
+   * Lets the client also warn of its own starts inside a framework's transaction.
+   *
+   * @param alternative the expression through which the application should start the saga
+   */
+  public abstract void warnOfStarts(
+      Handfast client, BooleanSupplier isInTransaction, String alternative);
+
+  public abstract boolean startsWithoutNode(Handfast client);
+
+  public abstract WithCommit withCommit(Handfast client, OutboxConnection connection);
+
+  public abstract JsonCodec codec(WithCommit withCommit);
+
+  /** Is {@link Handfast#await}, but also waits for the run to appear. */
+  public abstract Result awaitPending(Handfast client, String gid, Duration within);
 
   /** A copy of the run, whose request to the node has these headers. */
   public abstract SagaRun withHeaders(SagaRun run, Map<String, String> headers);

@@ -21,6 +21,10 @@ final class NodeAddress {
   private static final Duration PROBE_WITHIN = Duration.ofMillis(1500);
 
   final String base;
+
+  /** Whether the last attempt that has ended got no connection. */
+  volatile boolean hasFailedToConnect;
+
   private final AtomicBoolean isProbing = new AtomicBoolean();
   private final AtomicLong unansweredProbes = new AtomicLong();
 

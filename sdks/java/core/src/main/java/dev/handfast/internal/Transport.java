@@ -18,6 +18,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLHandshakeException;
@@ -37,6 +38,8 @@ public final class Transport {
   private static final Duration ATTEMPT_LEAST = Duration.ofSeconds(1);
   private static final Duration ATTEMPT_MOST = Duration.ofSeconds(10);
   private static final Duration CONNECT_WITHIN = Duration.ofSeconds(3);
+  // How often a request that fails fast is sent all the same, to find out that the node is back.
+  private static final Duration TRIAL_EVERY = Duration.ofSeconds(1);
 
   private enum Verdict {
     FINAL,
@@ -60,6 +63,8 @@ public final class Transport {
   private final Duration timeout;
   private final HttpClient http;
   private final Supplier<Map<String, String>> trace;
+  private final boolean failsFast;
+  private final AtomicLong nextTrialNanos;
 
   /** The addresses have commas between them. The HTTP client may be null. */
   public Transport(
@@ -67,7 +72,8 @@ public final class Transport {
       Supplier<String> token,
       Duration timeout,
       HttpClient http,
-      Supplier<Map<String, String>> trace) {
+      Supplier<Map<String, String>> trace,
+      boolean failsFast) {
     // Before any part is quoted in an error.
     if (urls.contains("@")) {
       throw new IllegalArgumentException("an address must hold no user or password: use the token");
@@ -81,6 +87,8 @@ public final class Transport {
     this.http = http == null ? newHttpClient(urls.contains("https:")) : http;
     this.trace = trace;
     this.current = new AtomicInteger();
+    this.failsFast = failsFast;
+    this.nextTrialNanos = new AtomicLong(System.nanoTime());
   }
 
   private Transport(Transport shared, String token) {
@@ -90,6 +98,8 @@ public final class Transport {
     this.timeout = shared.timeout;
     this.http = shared.http;
     this.trace = Map::of;
+    this.failsFast = shared.failsFast;
+    this.nextTrialNanos = shared.nextTrialNanos;
   }
 
   /** For requests from any thread, which must not call the application's suppliers. */
@@ -149,6 +159,33 @@ public final class Transport {
 
   /** Makes the attempts of a request. An interrupt ends them, and stays set. */
   public Response send(NodeRequest request) {
+    return send(request, false);
+  }
+
+  /**
+   * Is {@link #send}, but obeys the client's option {@code failFast}. It is for a request that asks
+   * for new work, and not for one that ends work or repeats a request that may have arrived.
+   */
+  public Response sendOrFailFast(NodeRequest request) {
+    if (isFailingFast() && !takeTrial()) {
+      String why = "the last attempt to connect has failed at each address, so nothing was sent";
+      return new Response(0, "", null, why, false);
+    }
+    return send(request, true);
+  }
+
+  /** Whether the client has the option {@code failFast}, and the node is known to be down. */
+  public boolean isFailingFast() {
+    return failsFast && addresses.stream().allMatch(address -> address.hasFailedToConnect);
+  }
+
+  private boolean takeTrial() {
+    long now = System.nanoTime();
+    long due = nextTrialNanos.get();
+    return now - due >= 0 && nextTrialNanos.compareAndSet(due, now + TRIAL_EVERY.toNanos());
+  }
+
+  private Response send(NodeRequest request, boolean mayFailFast) {
     Duration limit = Objects.requireNonNullElse(request.timeout(), timeout);
     boolean isOneRound = limit.compareTo(ONE_ROUND) <= 0;
     Duration longest = request.nodeTime().plus(clamp(limit, ATTEMPT_MOST));
@@ -182,7 +219,8 @@ public final class Transport {
               && !Interrupts.isSet()
               && (isOneRound || !backoff.left().isNegative());
       if (goesOn && (verdict == Verdict.BUSY || faults.size() == addresses.size())) {
-        goesOn = !isOneRound && rounds++ < ROUNDS_MAX && pause(backoff, attempt);
+        boolean givesUp = mayFailFast && !mayHaveArrived && isFailingFast();
+        goesOn = !isOneRound && !givesUp && rounds++ < ROUNDS_MAX && pause(backoff, attempt);
         faults.clear();
       }
       if (!goesOn) {
@@ -241,14 +279,17 @@ public final class Transport {
     HttpRequest sent = prepared.uri(URI.create(node.base + request.path())).timeout(within).build();
     HttpResponse.BodyHandler<String> body = head -> new BoundedBody(clamp(within, ATTEMPT_MOST));
     try {
-      return read(
-          request,
-          addresses.size() == 1 ? http.send(sent, body) : node.sendWatched(http, sent, body));
+      HttpResponse<String> received =
+          addresses.size() == 1 ? http.send(sent, body) : node.sendWatched(http, sent, body);
+      node.hasFailedToConnect = false;
+      return read(request, received);
     } catch (ConnectException | HttpConnectTimeoutException | SSLHandshakeException e) {
+      node.hasFailedToConnect = true;
       // With this setting, the JDK may have sent the request on another connection before.
       boolean mayBeSecond = System.getProperty("jdk.httpclient.enableAllMethodRetry") != null;
       return Attempt.failed(mayBeSecond ? Verdict.LOST : Verdict.UNAVAILABLE, e.toString());
     } catch (IOException | RuntimeException e) {
+      node.hasFailedToConnect = false;
       return Attempt.failed(Verdict.LOST, e.toString());
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();

@@ -47,7 +47,8 @@ public final class Locks {
       boolean isLast = left.compareTo(REQUEST_WAIT_MAX) <= 0;
       Duration wait = !isLast ? REQUEST_WAIT_MAX : left.isNegative() ? Duration.ZERO : left;
       body.put(Wire.AcquireLock.WAIT_MS, Durations.wholeMillis(wait));
-      Response response = transport.send(request.nodeTime(wait));
+      NodeRequest timed = request.nodeTime(wait);
+      Response response = mayBeGranted ? transport.send(timed) : transport.sendOrFailFast(timed);
       JsonObject granted = grantIn(response);
       if (granted != null) {
         return Lease.start(transport, lock.name, granted, sent);
@@ -57,7 +58,8 @@ public final class Locks {
       if (isHeld || failing == null) {
         failing = new Backoff(FIRST_PAUSE, isHeld ? REQUEST_WAIT_MAX : transport.timeout());
       }
-      boolean goesOn = (isHeld ? !isLast : mayPass(response)) && failing.pause();
+      boolean givesUp = !mayBeGranted && transport.isFailingFast();
+      boolean goesOn = (isHeld ? !isLast : mayPass(response) && !givesUp) && failing.pause();
       if (!goesOn) {
         if (mayBeGranted || response.isSuccess()) {
           body.put(Wire.AcquireLock.WAIT_MS, 0L);

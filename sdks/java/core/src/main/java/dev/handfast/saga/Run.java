@@ -3,6 +3,7 @@ package dev.handfast.saga;
 import dev.handfast.Handfast;
 import dev.handfast.Receipt;
 import dev.handfast.Result;
+import dev.handfast.internal.Internals;
 import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
@@ -13,16 +14,18 @@ public final class Run {
 
   private final Handfast client;
   private final String gid;
+  private final boolean mayAppearLater;
   private volatile Result result;
 
-  private Run(Handfast client, String gid) {
+  Run(Handfast client, String gid, boolean mayAppearLater) {
+    this.mayAppearLater = mayAppearLater;
     this.client = Objects.requireNonNull(client, "client");
     this.gid = Objects.requireNonNull(gid, "gid");
   }
 
   /** Gets a run again, also in another process. It does not contact the node. */
   public static Run of(Handfast client, String gid) {
-    return new Run(client, gid);
+    return new Run(client, gid, false);
   }
 
   public String gid() {
@@ -35,7 +38,8 @@ public final class Run {
   }
 
   /**
-   * Waits for the commit, also while the node is away.
+   * Waits for the commit, also while the node is away. A run from {@link dev.handfast.WithCommit}
+   * need not have appeared yet, and never does if its transaction has rolled back.
    *
    * @throws dev.handfast.AbortedException with a function's refusal or last exception
    * @throws dev.handfast.PausedException if the run waits for an operator
@@ -43,7 +47,10 @@ public final class Run {
    */
   public Result await(Duration within) {
     if (result == null) {
-      result = client.await(gid, within);
+      result =
+          mayAppearLater
+              ? Internals.get().awaitPending(client, gid, within)
+              : client.await(gid, within);
     }
     return result;
   }

@@ -10,12 +10,11 @@ import dev.handfast.Result;
 import dev.handfast.SagaRun;
 import dev.handfast.Template;
 import dev.handfast.Transaction;
-import dev.handfast.UnknownOutcomeException;
-import dev.handfast.UnreachableException;
+import dev.handfast.WithCommit;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
-import dev.handfast.internal.Transport;
+import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Wire;
 import dev.handfast.internal.frozen.DroppedResult;
 import dev.handfast.service.Database;
@@ -26,9 +25,9 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
-import java.util.function.Function;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
+import org.jspecify.annotations.Nullable;
 
 /**
  * One version of a saga whose steps are functions. Declare it in one thread, and serve it with a
@@ -45,6 +44,7 @@ public final class Saga<I> {
   public static final String DEFAULT_PREFIX = "/handfast/sagas";
 
   private static final String DEFAULT_WORKERS = "workers";
+  private static final int QUEUE_CONCURRENCY_MAX = 10_000;
   private static final Pattern NAME = Pattern.compile("(?!\\.\\.?$)[\\w.-]{1,64}");
   private static final Pattern PREFIX = Pattern.compile("(/\\.*[\\w~-][\\w.~-]*)+");
 
@@ -112,7 +112,8 @@ public final class Saga<I> {
       throw new IllegalArgumentException("the definition is no JSON object");
     }
     String path = "/v1/sagas/" + checkName(definition.text(Wire.SagaDefinition.NAME));
-    Internals.get().send(client, "PUT", path, definition.map());
+    NodeRequest request = NodeRequest.of("PUT", path, definition.map());
+    Internals.get().decode(Internals.get().transport(client).sendOrFailFast(request), "PUT");
   }
 
   private static String checkName(String name) {
@@ -186,14 +187,50 @@ public final class Saga<I> {
 
   /** The locks that a run holds, such as {@code Template.of("trip/{{input.trip}}")}. */
   public Saga<I> locks(CharSequence... names) {
-    return set(Wire.SagaDefinition.LOCKS, Stream.of(names).map(Saga::sourceOf).toList());
+    return set(
+        Wire.SagaDefinition.LOCKS,
+        Stream.of(names).map(lock -> sourceOf(lock, "a lock's name")).toList());
   }
 
-  private static String sourceOf(CharSequence lock) {
-    if (!(lock instanceof Template) && lock.toString().contains("{{")) {
-      throw new IllegalArgumentException("only a Template can have braces in a lock's name");
+  private static String sourceOf(CharSequence text, String place) {
+    if (!(text instanceof Template) && text.toString().contains("{{")) {
+      throw new IllegalArgumentException("only a Template can have braces in " + place);
     }
-    return lock.toString();
+    return text.toString();
+  }
+
+  /**
+   * Lets only so many runs of each key go on at once, and queues the others in their order.
+   *
+   * @param key such as {@code Template.of("{{input.tenant}}")}
+   * @param concurrency 1 to 10,000
+   */
+  public Saga<I> queue(CharSequence key, int concurrency) {
+    Map<String, Object> queue = new LinkedHashMap<>(queueKey(key));
+    queue.putAll(queueLimit(concurrency));
+    return set(Wire.SagaDefinition.QUEUE, queue);
+  }
+
+  /** As {@link #queue(CharSequence, int)}, with one limit for all runs of the saga. */
+  public Saga<I> queue(int concurrency) {
+    return set(Wire.SagaDefinition.QUEUE, queueLimit(concurrency));
+  }
+
+  /** Sets no limit, but makes workers serve the keys in turn. */
+  public Saga<I> queue(CharSequence key) {
+    return set(Wire.SagaDefinition.QUEUE, queueKey(key));
+  }
+
+  private static Map<String, Object> queueKey(CharSequence key) {
+    return Map.of(Wire.QueueOptions.KEY, sourceOf(key, "a queue's key"));
+  }
+
+  private static Map<String, Object> queueLimit(int concurrency) {
+    if (concurrency < 1 || concurrency > QUEUE_CONCURRENCY_MAX) {
+      throw new IllegalArgumentException(
+          "the concurrency of a queue must be 1 to " + QUEUE_CONCURRENCY_MAX);
+    }
+    return Map.of(Wire.QueueOptions.CONCURRENCY, (long) concurrency);
   }
 
   /**
@@ -338,7 +375,7 @@ public final class Saga<I> {
 
   /** Tells the node that only the SDK's marked responses are results of the functions. */
   Map<String, String> markedRoute() {
-    return runsInWorkers ? Map.of() : Map.of("Handfast-Marked-Route", prefix);
+    return runsInWorkers ? Map.of() : Map.of(Internals.MARKED_ROUTE, prefix);
   }
 
   /** The call of a function of any saga that is served as this one is. */
@@ -372,7 +409,13 @@ public final class Saga<I> {
 
   /** As {@link #run(Handfast, String, Object)}, with labels as in {@link SagaRun#label}. */
   public Result run(Handfast client, String gid, I input, Map<String, String> labels) {
-    return begin(client, gid, input, run -> client.runSaga(withLabels(run, labels)));
+    return run(client, gid, input, labels, Duration.ZERO);
+  }
+
+  /** As {@link #run(Handfast, String, Object, Map)}, with a {@link SagaRun#delay}. */
+  public Result run(
+      Handfast client, String gid, I input, Map<String, String> labels, Duration delay) {
+    return new SagaStart<>(this, gid, input, labels, delay).send(client, client::runSaga);
   }
 
   /** As {@link #run}, but returns the gid as soon as the node has the run. */
@@ -382,7 +425,13 @@ public final class Saga<I> {
 
   /** As {@link #start(Handfast, String, Object)}, with labels as in {@link SagaRun#label}. */
   public String start(Handfast client, String gid, I input, Map<String, String> labels) {
-    return begin(client, gid, input, run -> client.startSaga(withLabels(run, labels)));
+    return start(client, gid, input, labels, Duration.ZERO);
+  }
+
+  /** As {@link #start(Handfast, String, Object, Map)}, with a {@link SagaRun#delay}. */
+  public String start(
+      Handfast client, String gid, I input, Map<String, String> labels, Duration delay) {
+    return new SagaStart<>(this, gid, input, labels, delay).send(client, client::startSaga);
   }
 
   /** Starts this version if and only if the transaction commits. */
@@ -392,12 +441,28 @@ public final class Saga<I> {
 
   /** As {@link #start(Transaction, String, Object)}, with labels as in {@link SagaRun#label}. */
   public void start(Transaction tx, String gid, I input, Map<String, String> labels) {
-    Function<JsonCodec, SagaRun> run =
-        codec -> {
-          Object tree = mappingWith(codec).writeWhole(input, new InputType(inputType));
-          return withLabels(runOf(gid, tree).version(version), labels);
-        };
-    Internals.get().startSaga(tx, run);
+    Internals.get().startSaga(tx, new SagaStart<>(this, gid, input, labels, Duration.ZERO)::toRun);
+  }
+
+  /** Starts this version as {@link WithCommit#startSaga} does. For a null gid, it makes one. */
+  public Run start(WithCommit withCommit, @Nullable String gid, I input) {
+    return start(withCommit, gid, input, Map.of());
+  }
+
+  /** As {@link #start(WithCommit, String, Object)}, with labels as in {@link SagaRun#label}. */
+  public Run start(
+      WithCommit withCommit, @Nullable String gid, I input, Map<String, String> labels) {
+    return start(withCommit, gid, input, labels, Duration.ZERO);
+  }
+
+  /** As {@link #start(WithCommit, String, Object, Map)}, with a {@link SagaRun#delay}. */
+  public Run start(
+      WithCommit withCommit,
+      @Nullable String gid,
+      I input,
+      Map<String, String> labels,
+      Duration delay) {
+    return new SagaStart<>(this, gid, input, labels, delay).insert(withCommit);
   }
 
   /** As {@link #start}, but returns the run, to wait for without a limit, signal or cancel. */
@@ -407,76 +472,13 @@ public final class Saga<I> {
 
   /** As {@link #submit(Handfast, String, Object)}, with labels as in {@link SagaRun#label}. */
   public Run submit(Handfast client, String gid, I input, Map<String, String> labels) {
-    return Run.of(client, start(client, gid, input, labels));
+    return submit(client, gid, input, labels, Duration.ZERO);
   }
 
-  private static SagaRun withLabels(SagaRun run, Map<String, String> labels) {
-    SagaRun labelled = run;
-    for (Map.Entry<String, String> label : labels.entrySet()) {
-      labelled = labelled.label(label.getKey(), label.getValue());
-    }
-    return labelled;
-  }
-
-  private InputMapping mappingWith(JsonCodec codec) {
-    return new InputMapping(new CodecValues(codec), path -> isReadByNode(path, codec), false);
-  }
-
-  private SagaRun runOf(String gid, Object inputTree) {
-    SagaRun plain = SagaRun.of(name).gid(Objects.requireNonNull(gid, "gid")).input(inputTree);
-    return Internals.get().withHeaders(plain, markedRoute());
-  }
-
-  private <T> T begin(Handfast client, String gid, I input, Function<SagaRun, T> send) {
-    InputMapping mapping = mappingWith(client.codec());
-    Object tree = mapping.writeWhole(input, new InputType(inputType));
-    SagaRun run = runOf(gid, tree);
-    try {
-      return send.apply(run.version(version));
-    } catch (ProblemException e) {
-      if (!e.code().equals("other_content") && !e.code().equals("bad_input")) {
-        throw e;
-      }
-      // A request that is repeated after a deployment must find the run that the other code began.
-      int first = versionOfRun(client, gid);
-      ProblemException refusal = e;
-      if (first != version) {
-        try {
-          return send.apply(run.version(first));
-        } catch (ProblemException again) {
-          refusal = again;
-        }
-      }
-      var earlier = new InputMapping(mapping.others(), mapping.isReadByNode(), true);
-      Object earlierTree = earlier.write(input, new InputType(inputType), "input");
-      if (!refusal.code().equals("other_content") || Objects.equals(earlierTree, tree)) {
-        throw refusal;
-      }
-      return send.apply(run.input(earlierTree).version(first));
-    }
-  }
-
-  /** Whether the definition names the field of the input that has this path. */
-  private boolean isReadByNode(String path, JsonCodec codec) {
-    String[] names = path.split("\\.", 3);
-    return names.length < 2 || definition(codec).contains("input." + names[1]);
-  }
-
-  /** Returns this version, unless the gid is a run of another version of this saga. */
-  private int versionOfRun(Handfast client, String gid) {
-    Object label;
-    try {
-      String path = "/v1/transactions/" + Transport.escape(gid);
-      label = Internals.get().send(client, "GET", path, null).get(Wire.Transaction.SAGA);
-    } catch (ProblemException | UnreachableException e) {
-      if (e instanceof ProblemException problem && problem.status() < 500) {
-        return version;
-      }
-      throw new UnknownOutcomeException(gid, "another version may have it: " + e.getMessage());
-    }
-    return label instanceof String text && text.startsWith(name + "@")
-        ? Integer.parseInt(text.substring(name.length() + 1))
-        : version;
+  /** As {@link #submit(Handfast, String, Object, Map)}, with a {@link SagaRun#delay}. */
+  public Run submit(
+      Handfast client, String gid, I input, Map<String, String> labels, Duration delay) {
+    return Run.of(client, start(client, gid, input, labels, delay));
   }
 
   /** Returns name and version, as in {@code order@1}. */

@@ -3,15 +3,20 @@ package dev.handfast.saga;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.handfast.Handfast;
+import dev.handfast.internal.Internals;
+import dev.handfast.internal.NodeWait;
 import dev.handfast.internal.barrier.Responses;
 import dev.handfast.service.Handler;
 import dev.handfast.service.Service;
 import dev.handfast.service.ServiceCall;
+import java.lang.System.Logger.Level;
 import java.net.URLEncoder;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -19,6 +24,7 @@ import java.util.regex.Pattern;
  * Serves the functions of the sagas with a resource, at all paths below its {@link #prefixes()}.
  */
 public final class SagaHandler implements Handler {
+  private static final System.Logger LOG = System.getLogger("dev.handfast");
   private static final Pattern PATH = Pattern.compile("/([^/]+)/(\\d+)/([^/]+)$");
   private static final Map<String, String> NOT_STARTED = Responses.markForRetry("not-started");
 
@@ -26,6 +32,7 @@ public final class SagaHandler implements Handler {
   private final Map<String, Definition> definitions;
 
   private final Handler checked;
+  private volatile CompletableFuture<List<UnservedRuns>> registration = new CompletableFuture<>();
 
   private SagaHandler(Service service, Collection<? extends Saga<?>> sagas) {
     for (Saga<?> saga : sagas) {
@@ -57,6 +64,9 @@ public final class SagaHandler implements Handler {
    * missing or have other limits, which needs the role {@code operate}. Nothing is stored unless
    * all checks pass.
    *
+   * <p>If the node is down and the client has {@code startWithoutNode}, it returns an empty list,
+   * and goes on in the background. A refusal then is logged, and fails {@link #registered}.
+   *
    * @return the open runs of later versions, which other instances must serve. They are also logged
    * @throws MissingHandlersException if open runs need an earlier version, or another saga
    * @throws IllegalStateException if the node lacks the resource of a new saga
@@ -64,7 +74,51 @@ public final class SagaHandler implements Handler {
    *     with another definition
    */
   public List<UnservedRuns> register(Handfast client) {
-    return new Registration(client, definitions).run();
+    CompletableFuture<List<UnservedRuns>> result = nextRegistration();
+    Registration requests = new Registration(client, definitions);
+    try {
+      if (Internals.get().startsWithoutNode(client)) {
+        var wait = NodeWait.afterProbe(client, "the registration of sagas", requests::run);
+        Optional<List<UnservedRuns>> now = wait.tryOnce();
+        now.ifPresentOrElse(result::complete, () -> registerLater(wait, result));
+        return now.orElse(List.of());
+      }
+      List<UnservedRuns> unserved = requests.run();
+      result.complete(unserved);
+      return unserved;
+    } catch (RuntimeException | Error e) {
+      result.completeExceptionally(e);
+      throw e;
+    }
+  }
+
+  private synchronized CompletableFuture<List<UnservedRuns>> nextRegistration() {
+    if (registration.isDone()) {
+      registration = new CompletableFuture<>();
+    }
+    return registration;
+  }
+
+  private static void registerLater(
+      NodeWait<List<UnservedRuns>> wait, CompletableFuture<List<UnservedRuns>> result) {
+    Runnable task =
+        () -> {
+          try {
+            wait.await(result::isDone).ifPresent(result::complete);
+          } catch (RuntimeException | Error e) {
+            LOG.log(Level.ERROR, "the sagas cannot be registered", e);
+            result.completeExceptionally(e);
+          }
+        };
+    WorkerThreads.named("register").newThread(task).start();
+  }
+
+  /**
+   * Completes with the result or the exception of the last {@link #register}. Cancel it to end a
+   * registration that waits for the node.
+   */
+  public CompletableFuture<List<UnservedRuns>> registered() {
+    return registration;
   }
 
   @Override

@@ -1,15 +1,12 @@
 package dev.handfast.saga;
 
 import dev.handfast.Handfast;
-import dev.handfast.ProblemException;
-import dev.handfast.UnknownOutcomeException;
-import dev.handfast.UnreachableException;
-import dev.handfast.internal.Interrupts;
+import dev.handfast.internal.Internals;
+import dev.handfast.internal.NodeWait;
 import dev.handfast.internal.Transport;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.service.CallHook;
 import dev.handfast.service.Database;
-import java.lang.System.Logger.Level;
 import java.net.InetSocketAddress;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -22,8 +19,6 @@ import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
-import java.util.concurrent.locks.LockSupport;
-import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import javax.sql.DataSource;
 
@@ -39,9 +34,7 @@ public final class Worker implements AutoCloseable {
   /** How many functions run at once by default. */
   public static final int DEFAULT_CONCURRENCY = 64;
 
-  private static final System.Logger LOG = System.getLogger("dev.handfast");
   private static final int CONCURRENCY_MAX = WorkerRequests.LEASES_MAX;
-  private static final Duration CONNECT_PAUSE = Duration.ofMillis(500);
 
   private final Handfast client;
   private final Map<String, Definition> definitions;
@@ -130,12 +123,25 @@ public final class Worker implements AutoCloseable {
    * Creates the barrier's table where a function needs it, stores the missing definitions, which
    * needs the role {@code operate}, and takes calls in the background until {@link #close}.
    *
+   * <p>If the node is down and the client has {@code startWithoutNode}, it returns, and connects in
+   * the background. A refusal then fails {@link #ended}.
+   *
    * @throws dev.handfast.HandfastException if the node is out of reach, or refuses the worker or a
    *     saga
    */
   public Worker start() {
-    begin(newLifetime(), () -> connect(null));
+    WorkerLifetime fresh = newLifetime();
+    if (Internals.get().startsWithoutNode(client)) {
+      begin(fresh, () -> connectNowOrLater(fresh));
+    } else {
+      begin(fresh, () -> fresh.start(connect(null)));
+    }
     return this;
+  }
+
+  private void connectNowOrLater(WorkerLifetime fresh) {
+    NodeWait<List<ResourceWorker>> wait = newWait();
+    wait.tryOnce().ifPresentOrElse(fresh::start, () -> fresh.startWhenConnected(wait));
   }
 
   private synchronized WorkerLifetime newLifetime() {
@@ -144,13 +150,13 @@ public final class Worker implements AutoCloseable {
     return lifetime;
   }
 
-  private void begin(WorkerLifetime fresh, Supplier<List<ResourceWorker>> connection) {
+  private void begin(WorkerLifetime fresh, Runnable connectAndStart) {
     try {
       if (healthAddress != null) {
         fresh.serveProbes(healthAddress);
       }
       installBarriers();
-      fresh.start(connection.get());
+      connectAndStart.run();
     } catch (RuntimeException | Error e) {
       fresh.end(e);
       forget(fresh);
@@ -175,21 +181,8 @@ public final class Worker implements AutoCloseable {
     return workers;
   }
 
-  /** Returns no workers if a stop comes first. */
-  private List<ResourceWorker> connectWhenReachable(WorkerLifetime fresh) {
-    for (boolean isFirst = true; !fresh.isStopping() && !Interrupts.isSet(); isFirst = false) {
-      try {
-        return connect(Transport.ONE_ROUND);
-      } catch (UnreachableException | UnknownOutcomeException | ProblemException e) {
-        if (e instanceof ProblemException it && it.status() < 500 && it.status() != 429) {
-          throw e;
-        } else if (isFirst) {
-          LOG.log(Level.WARNING, "the worker waits for the node: " + e.getMessage());
-        }
-        LockSupport.parkNanos(CONNECT_PAUSE.toNanos());
-      }
-    }
-    return List.of();
+  private NodeWait<List<ResourceWorker>> newWait() {
+    return new NodeWait<>("the worker", () -> connect(Transport.ONE_ROUND));
   }
 
   private void installBarriers() {
@@ -237,7 +230,7 @@ public final class Worker implements AutoCloseable {
         };
     var signals = new StopSignals(onSignal, onShutdown);
     try (signals) {
-      begin(started, () -> connectWhenReachable(started));
+      begin(started, () -> started.start(started.awaitConnection(newWait())));
       awaitEnd(started);
     }
   }

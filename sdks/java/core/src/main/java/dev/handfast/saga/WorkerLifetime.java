@@ -2,6 +2,7 @@ package dev.handfast.saga;
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
+import dev.handfast.internal.NodeWait;
 import java.lang.System.Logger.Level;
 import java.net.InetSocketAddress;
 import java.time.Duration;
@@ -57,6 +58,27 @@ final class WorkerLifetime {
     workers.forEach(worker -> worker.start(this::fail));
     // This thread keeps the JVM alive in an application that is only a worker.
     Thread thread = new Thread(this::endAfterStop, "handfast-worker");
+    thread.setDaemon(false);
+    thread.start();
+  }
+
+  /** Returns no workers if a stop comes first. */
+  List<ResourceWorker> awaitConnection(NodeWait<List<ResourceWorker>> wait) {
+    return wait.await(this::isStopping).orElse(List.of());
+  }
+
+  /** Returns at once. */
+  void startWhenConnected(NodeWait<List<ResourceWorker>> wait) {
+    Runnable task =
+        () -> {
+          try {
+            start(awaitConnection(wait));
+          } catch (RuntimeException | Error e) {
+            fail(e);
+            end(e);
+          }
+        };
+    Thread thread = new Thread(task, "handfast-worker-connect");
     thread.setDaemon(false);
     thread.start();
   }

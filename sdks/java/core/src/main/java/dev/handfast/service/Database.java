@@ -8,7 +8,6 @@ import java.lang.reflect.UndeclaredThrowableException;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
-import java.util.List;
 import java.util.Objects;
 import javax.sql.DataSource;
 
@@ -42,13 +41,25 @@ public final class Database {
 
   /** Creates the tables {@code handfast_barrier} and {@code handfast_fence}, unless they exist. */
   public void install() throws SQLException {
+    create("barrier.schema", "fence.schema");
+  }
+
+  /**
+   * Creates the tables for {@link dev.handfast.WithCommit}, unless they exist. For migrations,
+   * {@code handfast outbox schema} prints the same SQL.
+   */
+  public void installOutbox() throws SQLException {
+    create("outbox.schema");
+  }
+
+  private void create(String... schemas) throws SQLException {
     try (LocalTransaction local = LocalTransaction.begin(source)) {
       SharedSql sql = local.sql();
       if (!sql.isMysql()) {
         // Otherwise one of two instances that start together would fail.
         sql.execute("SELECT pg_advisory_xact_lock(hashtext('handfast_install'))");
       }
-      for (String schema : List.of("barrier.schema", "fence.schema")) {
+      for (String schema : schemas) {
         for (String statement : sql.texts(schema)) {
           sql.execute(statement);
         }

@@ -3,8 +3,6 @@ package dev.handfast.spring;
 import dev.handfast.event.EventConsumer;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
-import org.springframework.boot.availability.AvailabilityChangeEvent;
-import org.springframework.boot.availability.LivenessState;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.SmartLifecycle;
 
@@ -27,13 +25,8 @@ final class ConsumerLifecycle implements SmartLifecycle {
   public void start() {
     for (EventConsumer consumer : context.getBeansOfType(EventConsumer.class).values()) {
       started.add(consumer.start());
-      consumer.ended().exceptionally(this::reportBroken);
+      context.getBean(LivenessReporter.class).watch(consumer.ended());
     }
-  }
-
-  private Void reportBroken(Throwable failure) {
-    AvailabilityChangeEvent.publish(context, failure, LivenessState.BROKEN);
-    return null;
   }
 
   /** It waits for running handlers, which need their beans. A failure was logged at its time. */

@@ -7,8 +7,6 @@ import dev.handfast.event.EventStore;
 import dev.handfast.idempotency.IdempotencyFilter;
 import dev.handfast.idempotency.KeyRule;
 import dev.handfast.internal.Internals;
-import dev.handfast.jackson.Jackson2Codec;
-import dev.handfast.jackson.Jackson3Codec;
 import dev.handfast.lock.Locks;
 import dev.handfast.saga.Saga;
 import dev.handfast.saga.SagaHandler;
@@ -23,14 +21,12 @@ import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Optional;
 import java.util.function.Supplier;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
-import org.springframework.boot.ApplicationRunner;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -48,6 +44,7 @@ import org.springframework.context.annotation.Condition;
 import org.springframework.context.annotation.ConditionContext;
 import org.springframework.context.annotation.Conditional;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Primary;
 import org.springframework.context.event.EventListenerFactory;
 import org.springframework.core.Ordered;
@@ -76,6 +73,7 @@ import org.springframework.web.servlet.handler.MappedInterceptor;
     })
 @ConditionalOnProperty(name = "handfast.enabled", matchIfMissing = true)
 @EnableConfigurationProperties(HandfastProperties.class)
+@Import({CodecConfiguration.class, OutboxConfiguration.class, LivenessReporter.class})
 public final class HandfastAutoConfiguration {
   private HandfastAutoConfiguration() {}
 
@@ -95,7 +93,7 @@ public final class HandfastAutoConfiguration {
 
   @Bean
   @Primary
-  @Conditional(NameIsFree.class)
+  @Conditional(IsWantedAndNameIsFree.class)
   static HandfastTransactionManager transactionManager(BeanFactory beans, Environment environment) {
     Supplier<Handfast> client = later(beans, Handfast.class);
     var manager = new HandfastTransactionManager(client);
@@ -108,14 +106,17 @@ public final class HandfastAutoConfiguration {
   }
 
   /** Spring's own refusal recommends overriding, which would silently drop the other bean. */
-  static final class NameIsFree implements Condition {
+  static final class IsWantedAndNameIsFree implements Condition {
     @Override
     public boolean matches(ConditionContext context, AnnotatedTypeMetadata method) {
-      if (context.getRegistry().containsBeanDefinition("transactionManager")) {
+      if (!ConditionalOnOwnManager.IsOn.in(context.getEnvironment())) {
+        return false;
+      } else if (context.getRegistry().containsBeanDefinition("transactionManager")) {
         throw new IllegalStateException(
             "Handfast brings its own transaction manager, which commits all databases as one, "
                 + "and the application has a bean `transactionManager`: remove it, or rename it "
-                + "and list its DataSource in `handfast.ignored-data-sources`");
+                + "and list its DataSource in `handfast.ignored-data-sources`; to use only "
+                + "the outbox table, set `handfast.transaction-manager=false`");
       }
       return true;
     }
@@ -123,6 +124,7 @@ public final class HandfastAutoConfiguration {
 
   /** Apart from the manager, because a listener may need a DataSource, which needs the manager. */
   @Bean
+  @ConditionalOnOwnManager
   static SmartInitializingSingleton handfastExecutionListeners(
       HandfastTransactionManager manager,
       ObjectProvider<TransactionExecutionListener> listeners,
@@ -148,24 +150,16 @@ public final class HandfastAutoConfiguration {
   }
 
   @Bean
+  @ConditionalOnOwnManager
   static DataSourcePostProcessor handfastDataSources(
       ListableBeanFactory beans, Environment environment) {
     return new DataSourcePostProcessor(beans, earlyProperties(environment));
   }
 
   @Bean
+  @ConditionalOnOwnManager
   static EventListenerFactory handfastEventListenerFactory(BeanFactory beans) {
     return new OutcomeCallbacks.ListenerFactory(later(beans, HandfastTransactionManager.class));
-  }
-
-  @Bean
-  @ConditionalOnMissingBean
-  static JsonCodec handfastCodec(ObjectProvider<MapperCodec> mappers) {
-    return mappers
-        .orderedStream()
-        .flatMap(mapper -> mapper.find().stream())
-        .findFirst()
-        .orElseGet(JsonCodec::detect);
   }
 
   /** An application that needs other options of the client declares this bean itself. */
@@ -184,9 +178,26 @@ public final class HandfastAutoConfiguration {
 
   @Bean
   @ConditionalOnProperty("handfast.url")
-  static Handfast handfast(Handfast.Builder builder, HandfastTransactionManager manager) {
+  static Handfast handfast(
+      Handfast.Builder builder,
+      HandfastProperties properties,
+      ObjectProvider<HandfastTransactionManager> managers) {
+    // The application's own builder may have turned these on.
+    if (properties.startWithoutNode()) {
+      builder.startWithoutNode(true);
+    }
+    if (properties.failFast()) {
+      builder.failFast(true);
+    }
+    HandfastTransactionManager manager = managers.getIfAvailable();
+    if (manager == null) {
+      Handfast client = builder.build();
+      Internals.get()
+          .warnOfStarts(client, SpringTransactions::isInWritingTransaction, "withCommit");
+      return client;
+    }
     Handfast client = builder.blockRunner(manager::runBlock).build();
-    Internals.get().warnOfStarts(client, manager::isInWritingMethod);
+    Internals.get().warnOfStarts(client, manager::isInWritingMethod, "transactions.current()");
     return client;
   }
 
@@ -278,41 +289,14 @@ public final class HandfastAutoConfiguration {
   @Bean
   @ConditionalOnBean(SagaHandler.class)
   @Order(Ordered.HIGHEST_PRECEDENCE)
-  static ApplicationRunner handfastSagaRegistration(
-      ObjectProvider<SagaHandler> handler, ObjectProvider<Handfast> client) {
-    return arguments -> handler.ifAvailable(sagas -> sagas.register(client.getObject()));
-  }
-
-  /** Finds the application's mapper of one version of Jackson, so that its settings apply. */
-  interface MapperCodec {
-    Optional<JsonCodec> find();
-  }
-
-  @Configuration(proxyBeanMethods = false)
-  @ConditionalOnClass(name = "tools.jackson.databind.ObjectMapper")
-  static final class Jackson3 {
-    @Bean
-    @Order(1)
-    static MapperCodec handfastJackson3(
-        ObjectProvider<tools.jackson.databind.json.JsonMapper> mapper) {
-      return () -> Optional.ofNullable(mapper.getIfUnique()).map(Jackson3Codec::new);
-    }
-  }
-
-  @Configuration(proxyBeanMethods = false)
-  @ConditionalOnClass(name = "com.fasterxml.jackson.databind.ObjectMapper")
-  static final class Jackson2 {
-    @Bean
-    @Order(2)
-    static MapperCodec handfastJackson2(
-        ObjectProvider<com.fasterxml.jackson.databind.ObjectMapper> mapper) {
-      return () -> Optional.ofNullable(mapper.getIfUnique()).map(Jackson2Codec::new);
-    }
+  static SagaRegistration handfastSagaRegistration(ApplicationContext context) {
+    return new SagaRegistration(context);
   }
 
   @Configuration(proxyBeanMethods = false)
   @ConditionalOnClass(
       name = {"org.hibernate.Session", "org.springframework.orm.jpa.JpaTransactionManager"})
+  @ConditionalOnOwnManager
   static final class Jpa {
     @Bean
     static BeanPostProcessor handfastPersistenceUnits(BeanFactory beans, Environment environment) {
@@ -323,6 +307,7 @@ public final class HandfastAutoConfiguration {
 
   @Configuration(proxyBeanMethods = false)
   @ConditionalOnClass(name = "org.springframework.web.client.RestClient")
+  @ConditionalOnOwnManager
   static final class HttpClients {
     @Bean
     static JoinInterceptor handfastJoinInterceptor(
@@ -341,6 +326,7 @@ public final class HandfastAutoConfiguration {
 
   @Configuration(proxyBeanMethods = false)
   @ConditionalOnClass(name = "org.springframework.web.service.registry.ImportHttpServices")
+  @ConditionalOnOwnManager
   static final class HttpServices {
     @Bean
     static HttpServiceConfigurer handfastInnerHttpServices(JoinInterceptor interceptor) {
@@ -355,6 +341,7 @@ public final class HandfastAutoConfiguration {
 
   @Configuration(proxyBeanMethods = false)
   @ConditionalOnClass(name = "feign.Capability")
+  @ConditionalOnOwnManager
   static final class FeignClients {
     @Bean
     static JoinCapability handfastJoinCapability(
@@ -367,6 +354,7 @@ public final class HandfastAutoConfiguration {
   @ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.SERVLET)
   static final class Servlets {
     @Bean
+    @ConditionalOnOwnManager
     static FilterRegistrationBean<JoinFilter> handfastJoinFilter(
         BeanFactory beans, HandfastTransactionManager manager, HandfastProperties properties) {
       var filter = new JoinFilter(later(beans, Handfast.class), manager, false);
@@ -379,6 +367,7 @@ public final class HandfastAutoConfiguration {
     }
 
     @Bean
+    @ConditionalOnOwnManager
     static BeanPostProcessor handfastCallerTransaction(BeanFactory beans, Environment environment) {
       return isCalledService(environment)
           ? new CallerTransactionPostProcessor(later(beans, HandfastTransactionManager.class))
@@ -386,17 +375,20 @@ public final class HandfastAutoConfiguration {
     }
 
     @Bean
+    @ConditionalOnOwnManager
     static CallCaches handfastCallCaches(BeanFactory beans, HandfastTransactionManager manager) {
       return new CallCaches(manager, later(beans, Handfast.class));
     }
 
     @Bean
+    @ConditionalOnOwnManager
     static CachePostProcessor handfastCacheAnnotations(BeanFactory beans, Environment environment) {
       return new CachePostProcessor(beans, isCalledService(environment));
     }
 
     @Bean
     @ConditionalOnClass(name = "org.apache.ibatis.session.SqlSessionFactory")
+    @ConditionalOnOwnManager
     static SmartInitializingSingleton handfastMyBatisCaches(
         CallCaches caches, ListableBeanFactory beans) {
       return () -> MyBatisCaches.addTo(caches, beans);
@@ -404,6 +396,7 @@ public final class HandfastAutoConfiguration {
 
     /** A request without a ticket may be asynchronous here. */
     @Bean
+    @ConditionalOnOwnManager
     static FilterRegistrationBean<JoinFilter> handfastOptionalJoinFilter(
         BeanFactory beans, HandfastTransactionManager manager, HandfastProperties properties) {
       var filter = new JoinFilter(later(beans, Handfast.class), manager, true);
@@ -460,6 +453,7 @@ public final class HandfastAutoConfiguration {
   @Configuration(proxyBeanMethods = false)
   @ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.SERVLET)
   @ConditionalOnClass(name = "org.springframework.web.servlet.DispatcherServlet")
+  @ConditionalOnOwnManager
   static final class Controllers {
     @Bean
     static MappedInterceptor handfastAsyncCheck() {

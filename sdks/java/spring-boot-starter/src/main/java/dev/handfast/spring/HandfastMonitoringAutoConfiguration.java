@@ -19,7 +19,7 @@ import org.springframework.context.annotation.Configuration;
 
 /** Makes the health indicator and the meters, if the application has Actuator or Micrometer. */
 @AutoConfiguration(after = HandfastAutoConfiguration.class)
-@ConditionalOnBean(HandfastTransactionManager.class)
+@ConditionalOnProperty(name = "handfast.enabled", matchIfMissing = true)
 final class HandfastMonitoringAutoConfiguration {
   private static final String BOOT4_HEALTH =
       "org.springframework.boot.health.contributor.HealthIndicator";
@@ -67,6 +67,7 @@ final class HandfastMonitoringAutoConfiguration {
   @ConditionalOnClass(name = "io.micrometer.core.instrument.binder.MeterBinder")
   static final class Meters {
     @Bean
+    @ConditionalOnBean(HandfastTransactionManager.class)
     static MeterBinder handfastMeters(HandfastTransactionManager manager) {
       return registry -> {
         for (String kind : new String[] {"local", "global", "joined"}) {

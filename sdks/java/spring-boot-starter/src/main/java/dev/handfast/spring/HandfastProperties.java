@@ -33,6 +33,10 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param tenantVariables the session variables by which a DelegatingDataSource chooses a tenant;
  *     without this property, their names decide
  * @param idempotency the filter for the header Idempotency-Key
+ * @param transactionManager whether the starter replaces Spring's transaction manager and wraps the
+ *     DataSource beans; an application that uses only the outbox table turns this off
+ * @param startWithoutNode whether the application starts while the node is down
+ * @param failFast whether calls fail at once while the node is known to be down
  */
 @NullMarked
 @ConfigurationProperties(prefix = "handfast", ignoreUnknownFields = false)
@@ -51,7 +55,10 @@ public record HandfastProperties(
     @DefaultValue("") String rootPath,
     @DefaultValue Worker worker,
     @Nullable List<String> tenantVariables,
-    @DefaultValue Idempotency idempotency) {
+    @DefaultValue Idempotency idempotency,
+    @DefaultValue("true") boolean transactionManager,
+    @DefaultValue("false") boolean startWithoutNode,
+    @DefaultValue("false") boolean failFast) {
 
   private static final Pattern PLACEHOLDER = Pattern.compile("^\\$\\{.*}$|\\$\\{[\\w.-]+}");
 
@@ -64,7 +71,45 @@ public record HandfastProperties(
     requireResolved("old-signing-secret", oldSigningSecret);
   }
 
-  /** Leaves {@code idempotency} off. */
+  /** Leaves {@code transactionManager} on, and the client's two options off. */
+  public HandfastProperties(
+      boolean enabled,
+      @Nullable String url,
+      @Nullable String token,
+      @Nullable String tokenFile,
+      Map<String, String> resources,
+      List<String> ignoredDataSources,
+      Join join,
+      @Nullable String signingSecret,
+      @Nullable String oldSigningSecret,
+      List<String> installTables,
+      List<String> localFirst,
+      String rootPath,
+      Worker worker,
+      @Nullable List<String> tenantVariables,
+      Idempotency idempotency) {
+    this(
+        enabled,
+        url,
+        token,
+        tokenFile,
+        resources,
+        ignoredDataSources,
+        join,
+        signingSecret,
+        oldSigningSecret,
+        installTables,
+        localFirst,
+        rootPath,
+        worker,
+        tenantVariables,
+        idempotency,
+        true,
+        false,
+        false);
+  }
+
+  /** Also leaves {@code idempotency} off. */
   public HandfastProperties(
       boolean enabled,
       @Nullable String url,

@@ -3,8 +3,6 @@ package dev.handfast.spring;
 import dev.handfast.saga.Worker;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
-import org.springframework.boot.availability.AvailabilityChangeEvent;
-import org.springframework.boot.availability.LivenessState;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.SmartLifecycle;
 
@@ -27,13 +25,8 @@ final class WorkerLifecycle implements SmartLifecycle {
   public void start() {
     for (Worker worker : context.getBeansOfType(Worker.class).values()) {
       started.add(worker.start());
-      worker.ended().exceptionally(this::reportBroken);
+      context.getBean(LivenessReporter.class).watch(worker.ended());
     }
-  }
-
-  private Void reportBroken(Throwable failure) {
-    AvailabilityChangeEvent.publish(context, failure, LivenessState.BROKEN);
-    return null;
   }
 
   /** It blocks, so only the worker's grace limits it, and not Spring's timeout for a phase. */

@@ -1,6 +1,7 @@
 package dev.handfast.test;
 
 import dev.handfast.Handfast;
+import dev.handfast.ProblemException;
 import dev.handfast.internal.Backoff;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.JsonObject;
@@ -164,7 +165,10 @@ public final class HandfastNode
 
   /**
    * Waits for up to a minute until a transaction has ended everywhere, with its undos and
-   * deliveries, or waits for a signal, a time or an operator.
+   * deliveries, or waits for a signal, a time or an operator. A queued run has settled while its
+   * delay lasts, or while it is behind a lease or a run that waits in such a way.
+   *
+   * <p>It does not know of rows that are still in an outbox table, and throws for their gids.
    *
    * @return the state, such as {@code committed} or {@code running}
    */
@@ -173,29 +177,72 @@ public final class HandfastNode
   }
 
   /**
-   * As {@link #settle}, but skips the pauses between retries, and waits that have a time limit. The
-   * clock stands for all transactions, and skips nothing while a function of this one runs.
+   * As {@link #settle}, but skips the pauses between retries, delays, and waits that have a time
+   * limit, also those of the run that a queued one is behind. The clock stands for all
+   * transactions, and skips nothing while a function of this one runs.
    */
   public String fastForward(String gid) {
     return settle(gid, true);
   }
 
   private String settle(String gid, boolean skipsTime) {
-    String path = "/v1/transactions/" + Transport.escape(gid);
     Backoff backoff = new Backoff(Duration.ofMillis(2), WITHIN);
     while (true) {
-      JsonObject view = Internals.get().send(client(), "GET", path, null);
-      OptionalLong due = skipsTime ? nextTimer(view) : OptionalLong.empty();
+      JsonObject view = read(gid);
+      Progress progress = progressOf(view);
+      OptionalLong due = skipsTime ? progress.nextTimer() : OptionalLong.empty();
       if (due.isPresent() && !backoff.left().isNegative()) {
         advanceBy(Math.max(1, due.getAsLong() - advanceBy(0)));
         backoff = new Backoff(Duration.ofMillis(2), backoff.left());
-      } else if (hasSettled(view)) {
+      } else if (progress.hasSettled()) {
         return view.text(Wire.Transaction.STATE);
       } else if (!backoff.pause()) {
         throw new IllegalStateException(
             gid + " has not settled, but is " + view.text(Wire.Transaction.STATE));
       }
     }
+  }
+
+  private JsonObject read(String gid) {
+    return Internals.get().send(client(), "GET", "/v1/transactions/" + Transport.escape(gid), null);
+  }
+
+  private record Progress(boolean hasSettled, OptionalLong nextTimer) {
+    static final Progress BUSY = new Progress(false, OptionalLong.empty());
+    static final Progress BLOCKED = new Progress(true, OptionalLong.empty());
+  }
+
+  private Progress progressOf(JsonObject view) {
+    JsonObject queued = view.object(Wire.Transaction.QUEUED);
+    if (queued == null) {
+      return new Progress(hasSettled(view), nextTimer(view));
+    } else if (queued.flag(Wire.QueuedRun.ON_HOLD) || view.flag(Wire.Transaction.STUCK)) {
+      return Progress.BLOCKED;
+    } else if (queued.get(Wire.QueuedRun.DELAYED_UNTIL_MS) instanceof Long end
+        && end > advanceBy(0)) {
+      return new Progress(true, OptionalLong.of(end));
+    }
+    String behind = queued.text(Wire.QueuedRun.BEHIND);
+    return behind.isEmpty() ? Progress.BUSY : progressBehind(behind);
+  }
+
+  private Progress progressBehind(String holder) {
+    JsonObject view;
+    try {
+      view = read(holder);
+    } catch (ProblemException e) {
+      if (e.status() != 400 && e.status() != 404) {
+        throw e;
+      }
+      // The holder is the owner of a lease.
+      return Progress.BLOCKED;
+    }
+    // The place of a run that has ended is about to be free.
+    return hasEnded(view) ? Progress.BUSY : new Progress(hasSettled(view), nextTimer(view));
+  }
+
+  private static boolean hasEnded(JsonObject view) {
+    return Set.of("committed", "aborted", "mixed").contains(view.text(Wire.Transaction.STATE));
   }
 
   /** When the transaction goes on by itself. It is empty while a call runs. */
@@ -228,9 +275,7 @@ public final class HandfastNode
                 it ->
                     it.text(Wire.BranchView.STATE).equals("working")
                         && !waiting.contains(it.text(Wire.BranchView.NAME)));
-    return Set.of("committed", "aborted", "mixed").contains(view.text(Wire.Transaction.STATE))
-        || view.flag(Wire.Transaction.STUCK)
-        || (!waiting.isEmpty() && !isBusy);
+    return hasEnded(view) || view.flag(Wire.Transaction.STUCK) || (!waiting.isEmpty() && !isBusy);
   }
 
   /** The last 200 lines of the node's log. */

@@ -1,20 +1,26 @@
 package dev.handfast.tests;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import dev.handfast.Branch;
 import dev.handfast.Handfast;
 import dev.handfast.Request;
 import dev.handfast.RunFilter;
 import dev.handfast.RunSummary;
 import dev.handfast.SagaRun;
+import dev.handfast.Template;
 import dev.handfast.UnknownOutcomeException;
+import dev.handfast.internal.JsonObject;
 import dev.handfast.saga.Saga;
 import dev.handfast.test.HandfastNode;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
+import java.util.Map;
+import java.util.Optional;
 import java.util.stream.StreamSupport;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
@@ -46,8 +52,59 @@ class QueuesTest {
         assertThrows(UnknownOutcomeException.class, () -> hf.await("bob", Duration.ofMillis(1)));
     assertTrue(unknown.getMessage().contains("it is queued for `seat/A1`"), unknown.getMessage());
 
+    assertEquals("running", node.settle("bob"));
+
     hf.cancel("bob", "she has called");
     assertEquals("aborted", node.settle("bob"));
+  }
+
+  record Job(String tenant) {}
+
+  private static Object queueOf(Saga<?> saga) {
+    return JsonObject.parse(saga.definition()).get("queue");
+  }
+
+  @Test
+  void aQueueIsInTheDefinition() {
+    Saga<Job> saga = Saga.of("jobs", 1, Job.class);
+    assertNull(queueOf(saga));
+    assertEquals(
+        Map.of("key", "{{input.tenant}}", "concurrency", 5L),
+        queueOf(saga.queue(Template.of("{{input.tenant}}"), 5)));
+    assertEquals(Map.of("concurrency", 10_000L), queueOf(saga.queue(10_000)));
+    assertEquals(Map.of("key", "{{gid}}"), queueOf(saga.queue(Template.of("{{gid}}"))));
+    assertThrows(IllegalArgumentException.class, () -> saga.queue(0));
+    assertThrows(IllegalArgumentException.class, () -> saga.queue(10_001));
+    assertThrows(IllegalArgumentException.class, () -> saga.queue("{{input.tenant}}"));
+  }
+
+  @Test
+  void aDelayedRunIsSentListedAndAwaited() {
+    String queued =
+        """
+        {"gid": "a", "state": "running",
+         "queued": {"since_ms": 1, "locks": [], "key": "acme", "delayed_until_ms": 7}}
+        """;
+    try (FakeService fake = new FakeService()) {
+      fake.rule =
+          (exchange, request) -> {
+            if (request.path().endsWith(":run")) {
+              FakeService.respond(exchange, 202, queued);
+            } else if (request.path().endsWith("/a")) {
+              FakeService.respond(exchange, 200, "{\"gid\": \"a\", \"outcome\": \"committed\"}");
+            } else {
+              FakeService.respond(exchange, 200, "{\"transactions\": [" + queued + "]}");
+            }
+          };
+      Handfast hf = Handfast.builder(fake.url()).token("").build();
+      Saga.of("jobs", 1, Job.class).run(hf, "a", new Job("acme"), Map.of(), Duration.ofHours(1));
+      assertEquals(3_600_000, JsonObject.parse(fake.requests.get(0).body()).number("delay_ms"));
+      var view = hf.listRuns(RunFilter.create()).iterator().next().queued().orElseThrow();
+      assertEquals(Optional.of("acme"), view.key());
+      assertEquals(Optional.of(Instant.ofEpochMilli(7)), view.delayedUntil());
+    }
+    SagaRun delayed = SagaRun.of("jobs").gid("a").delay(Duration.ofHours(1));
+    assertThrows(IllegalArgumentException.class, () -> Branch.start("next", delayed));
   }
 
   private static List<RunSummary> listed(RunFilter filter) {

@@ -10,14 +10,14 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 
 /** A new database on one of the test servers, with a connection that the application never sees. */
-final class TestDatabase implements AutoCloseable {
+public final class TestDatabase implements AutoCloseable {
   private final URI server;
   private final String name = "spring_" + UUID.randomUUID().toString().substring(0, 8);
   private final Connection admin;
   private final String driver;
   private final SingleConnectionDataSource observer;
 
-  TestDatabase(String variable, int index) throws SQLException {
+  public TestDatabase(String variable, int index) throws SQLException {
     String list = Objects.requireNonNull(System.getenv(variable), variable + " is not set");
     server = URI.create(list.split(",")[index]);
     boolean isPostgres = server.getScheme().startsWith("postgres");
@@ -34,7 +34,7 @@ final class TestDatabase implements AutoCloseable {
         .formatted(driver, server.getHost(), server.getPort(), path, login);
   }
 
-  String jdbcUrl() {
+  public String jdbcUrl() {
     return url(driver, "/" + name);
   }
 
@@ -42,7 +42,7 @@ final class TestDatabase implements AutoCloseable {
     return server.resolve("/" + name).toString();
   }
 
-  JdbcTemplate observer() {
+  public JdbcTemplate observer() {
     return new JdbcTemplate(observer);
   }
 

@@ -29,6 +29,7 @@ import dev.handfast.service.Refused;
 import dev.handfast.service.Service;
 import dev.handfast.tests.Pages;
 import dev.handfast.tests.TestDatabase;
+import dev.handfast.tests.WithCommitTest;
 import java.math.BigDecimal;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -89,7 +90,8 @@ class SagaManualTest {
 
   @Test
   void theManualShowsOnlyCodeThatRunsHere() throws Exception {
-    Pages.assertShowsOnly("docs/reference/java-sagas.md", getClass(), WorkerResultsTest.class);
+    Pages.assertShowsOnly(
+        "docs/reference/java-sagas.md", getClass(), WorkerResultsTest.class, WithCommitTest.class);
   }
 
   @Test

@@ -1,0 +1,226 @@
+package dev.handfast.tests;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import dev.handfast.Call;
+import dev.handfast.Handfast;
+import dev.handfast.Message;
+import dev.handfast.OutboxDelivery;
+import dev.handfast.OutboxRequest;
+import dev.handfast.OutboxTableException;
+import dev.handfast.Responses;
+import dev.handfast.Retry;
+import dev.handfast.SagaRun;
+import dev.handfast.Template;
+import dev.handfast.WithCommit;
+import dev.handfast.internal.Json;
+import dev.handfast.saga.Run;
+import dev.handfast.saga.Saga;
+import dev.handfast.service.Database;
+import java.math.BigDecimal;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
+
+/** The rows that are written. A fake stands in for the node, to show that it gets no request. */
+public class WithCommitTest {
+  private static final Template TEMPLATE = Template.of("{{input.seat}}");
+  private static List<TestDatabase> databases;
+
+  record Booking(String seat, BigDecimal price) {}
+
+  private final FakeService node = new FakeService();
+  private final Handfast hf = Handfast.builder(node.url()).token("").build();
+  private final Saga<Booking> booking = Saga.of("booking", 3, Booking.class);
+  private final Booking request = new Booking("A1", new BigDecimal("19.90"));
+
+  static synchronized List<TestDatabase> databases() throws SQLException {
+    if (databases == null) {
+      TestDatabase mysql = TestDatabase.mysql();
+      databases = List.of(TestDatabase.postgres(0), mysql, mysql.through("mariadb"));
+      for (TestDatabase database : databases) {
+        Database.of(database.pool()).installOutbox();
+        database.execute("CREATE TABLE IF NOT EXISTS booking (seat varchar(9))");
+      }
+    }
+    return databases;
+  }
+
+  @AfterEach
+  void theNodeHasGotNoRequest() {
+    node.close();
+    assertEquals(List.of(), node.requests);
+  }
+
+  private static Connection begin(TestDatabase database) throws SQLException {
+    database.execute("DELETE FROM handfast_outbox");
+    Connection connection = database.pool().getConnection();
+    connection.setAutoCommit(false);
+    return connection;
+  }
+
+  private static void save(Connection db, Booking request) throws SQLException {
+    try (var insert = db.prepareStatement("INSERT INTO booking VALUES (?)")) {
+      insert.setString(1, request.seat());
+      insert.execute();
+    }
+  }
+
+  @ParameterizedTest
+  @MethodSource("databases")
+  void aStartIsStoredOnlyByTheCommit(TestDatabase database) throws SQLException {
+    try (Connection db = begin(database)) {
+      booking.start(hf.withCommit(db), "booking-6", request);
+      assertEquals(1, hf.withCommit(db).requests().size());
+      assertEquals(0, database.number("SELECT count(*) FROM handfast_outbox"));
+      db.rollback();
+
+      db.setAutoCommit(false);
+      save(db, request);
+      Run run = booking.start(hf.withCommit(db), "booking-7", request);
+      db.commit();
+
+      assertEquals("booking-7", run.gid());
+      assertEquals(1, database.number("SELECT count(*) FROM handfast_outbox"));
+      var start = (OutboxRequest.Start) hf.withCommit(db).requests().get(0);
+      assertEquals(request, start.input(booking));
+      assertEquals(Optional.of(3), start.version());
+    }
+  }
+
+  @ParameterizedTest
+  @MethodSource("databases")
+  void eachRequestHasTheNodesFormAndNoEscapes(TestDatabase database) throws SQLException {
+    try (Connection db = begin(database)) {
+      WithCommit withCommit = hf.withCommit(db);
+      Saga.of("served", 1, "shop", Booking.class)
+          .start(withCommit, "a", request, Map.of("who", "{{ann}}"), Duration.ofSeconds(2));
+      BigDecimal exact = new BigDecimal("12345678901234567890.123456789");
+      Run run = withCommit.startSaga(SagaRun.of("plain").input(Map.of("n", exact)));
+      withCommit.signal("a", "paid", "\0 \\ \uD83D\uDE00");
+      withCommit.cancel("a", "she has called");
+      withCommit.deliver("mailer", Call.of("POST /mails").body(Map.of("text", "{{x}}")));
+      withCommit.deliver(
+          OutboxDelivery.of("broker", Message.of("Paid").data("{{x}}"))
+              .gid("d")
+              .orderKey("{{k}}")
+              .until(Instant.EPOCH)
+              .retry(Retry.create().cap(Duration.ofSeconds(1)))
+              .responses(Responses.create().done(409))
+              .label("who", "ann"));
+      String expected =
+          """
+          [{"start": "served", "gid": "a", "version": 1, "labels": {"who": "{{ann}}"},
+            "delay_ms": 2000, "input": {"seat": "A1", "price": "19.90"},
+            "marked_route": "/handfast/sagas"},
+           {"start": "plain", "gid": "%s", "input": {"n": 12345678901234567890.123456789}},
+           {"signal": "paid", "gid": "a", "data": "\\u0000 \\\\ \\ud83d\\ude00"},
+           {"cancel": "a", "reason": "she has called"},
+           {"deliver": "mailer", "do": {"call": "POST /mails", "body": {"text": "{{x}}"}}},
+           {"deliver": "broker", "message": {"type": "Paid", "data": "{{x}}"}, "gid": "d",
+            "order_key": "{{k}}", "until": "1970-01-01T00:00:00Z", "retry": {"cap_ms": 1000},
+            "responses": {"done": [409]}, "labels": {"who": "ann"}}]
+          """;
+      List<OutboxRequest> rows = withCommit.requests();
+      assertEquals(
+          Json.parse(expected.formatted(run.gid())),
+          rows.stream().map(row -> Json.parse(row.json())).toList());
+      assertEquals(Optional.of(Duration.ofSeconds(2)), ((OutboxRequest.Start) rows.get(0)).delay());
+      assertEquals("paid", ((OutboxRequest.Signal) rows.get(2)).name());
+      assertEquals(Optional.of("a"), rows.get(3).gid());
+      assertEquals(Optional.of("POST /mails"), ((OutboxRequest.Deliver) rows.get(4)).route());
+      assertEquals("{{x}}", ((OutboxRequest.Deliver) rows.get(5)).data(String.class));
+    }
+  }
+
+  @Test
+  void aBadRequestIsRefusedBeforeAnyStatement() throws SQLException {
+    try (Connection db = begin(databases().get(0))) {
+      WithCommit withCommit = hf.withCommit(db);
+      SagaRun run = SagaRun.of("booking");
+      SagaRun labelled = run;
+      for (int number = 0; number < 9; number++) {
+        labelled = labelled.label("label" + number, "x");
+      }
+      for (SagaRun bad :
+          List.of(
+              SagaRun.of("a b"),
+              labelled,
+              run.gid("a/b"),
+              run.gid(TEMPLATE),
+              run.version(0),
+              run.ack("sync"),
+              run.delay(Duration.ofSeconds(-1)),
+              run.label("a b", "x"),
+              run.label("a", "\u00e9".repeat(129)),
+              run.input(Map.of("seat", TEMPLATE)),
+              run.input("\uD83D"),
+              run.input("\u00e9".repeat(512 * 1024)))) {
+        assertThrows(IllegalArgumentException.class, () -> withCommit.startSaga(bad));
+      }
+      OutboxDelivery delivery = OutboxDelivery.of("mailer", Message.of("A"));
+      for (Executable bad :
+          List.<Executable>of(
+              () -> booking.start(withCommit, "a", new Booking(null, BigDecimal.ONE)),
+              () -> withCommit.signal("", "paid", null),
+              () -> withCommit.signal("a", "paid", TEMPLATE),
+              () -> withCommit.cancel("a".repeat(65), ""),
+              () -> withCommit.deliver("a b", Message.of("A")),
+              () -> withCommit.deliver("mailer", Message.create()),
+              () -> withCommit.deliver("mailer", Message.of("A").data(List.of(TEMPLATE))),
+              () -> withCommit.deliver("mailer", Call.of(TEMPLATE)),
+              () -> withCommit.deliver(delivery.delay(Duration.ZERO).until(Instant.EPOCH)),
+              () -> hf.withCommit(databases().get(0).pool()))) {
+        assertThrows(IllegalArgumentException.class, bad);
+      }
+      assertEquals(List.of(), withCommit.requests());
+    }
+  }
+
+  @ParameterizedTest
+  @MethodSource("databases")
+  void autocommitIsRefused(TestDatabase database) throws SQLException {
+    try (Connection db = begin(database)) {
+      db.setAutoCommit(true);
+      assertThrows(IllegalStateException.class, () -> hf.withCommit(db).cancel("a", ""));
+      assertEquals(List.of(), hf.withCommit(db).requests());
+    }
+  }
+
+  @Test
+  void aMissingTableIsExplained() throws SQLException {
+    TestDatabase mysql = TestDatabase.mysql();
+    for (var empty : List.of(TestDatabase.postgres(0), mysql, mysql.through("mariadb"))) {
+      try (Connection db = empty.plain().getConnection()) {
+        db.setAutoCommit(false);
+        var failure =
+            assertThrows(OutboxTableException.class, () -> hf.withCommit(db).cancel("a", ""));
+        assertTrue(failure.getMessage().contains("handfast outbox schema"), failure.getMessage());
+        assertTrue(failure.getCause().getSQLState().startsWith("42"));
+      }
+    }
+  }
+
+  @Test
+  void postgresGetsNoNamedStatement() throws SQLException {
+    try (Connection db = begin(databases().get(0))) {
+      for (int count = 0; count < 10; count++) {
+        hf.withCommit(db).cancel("a", "");
+      }
+      String named = "SELECT 1 FROM pg_prepared_statements WHERE statement LIKE 'INSERT%outbox%'";
+      assertFalse(db.createStatement().executeQuery(named).next());
+    }
+  }
+}
