@@ -1,4 +1,4 @@
-// Runs that wait for their locks before they begin.
+// Runs that wait for a delay, a slot or their locks before they begin.
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -8,12 +8,12 @@ import { lock, MARKUP, suite } from "./support/harness.js";
 const SCOPED_TOKEN = "test-token-with-a-scope";
 
 /** Stores a saga whose runs hold their locks until they are paid. */
-function store(stage, name, locks = [`${name}/seat`]) {
+function store(stage, name, locks = [`${name}/seat`], queue) {
   const branches = [
     { name: "hold", kind: "step", resource: "stock", do: "POST /hold", undo: "POST /free" },
     { name: "paid", kind: "wait", signal: "payment" },
   ];
-  return stage.api(`PUT /v1/sagas/${name}`, { name, version: 1, locks, branches });
+  return stage.api(`PUT /v1/sagas/${name}`, { name, version: 1, locks, queue, branches });
 }
 
 /** Starts a run with a commit, and waits until it is in `state`. */
@@ -136,4 +136,42 @@ it("the owner of a lease stays text, and the lock's page is linked", async (tab)
   await shows(summary(page), awaited);
   await link(summary(page), "plane/seat").click();
   await page.getByRole("heading", { name: "plane/seat" }).waitFor();
+});
+
+it("a run waits for a slot of its key, which stays text", async ({ page, stage, open, sees }) => {
+  await store(stage, "import", [], { key: "{{input.tenant}}", concurrency: 1 });
+  for (const gid of ["import-1", "import-2"]) {
+    await stage.api("POST /v1/sagas/import:run", { gid, input: { tenant: MARKUP }, wait: "none" });
+  }
+  await stage.reaches("import-2", "queued");
+  const awaited = `a slot of the key ${MARKUP}, behind import-1`;
+  await open("/");
+  await shows(rows(page, "Queued runs"), `import-2 waits for ${awaited}`);
+  await open("/transactions/import-2");
+  await shows(summary(page), awaited);
+  await shows(summary(page), "It begins when its turn has come.");
+  await open("/sagas/import?tab=definition");
+  await sees("At most 1 run at once for each {{input.tenant}}");
+});
+
+it("a run with locks waits for a slot of its saga too", async ({ page, stage, open }) => {
+  await store(stage, "tram", ["tram/seat"], { concurrency: 1 });
+  await start(stage, "tram", "tram-1", "running");
+  await start(stage, "tram", "tram-2", "queued");
+  await open("/transactions/tram-2");
+  await shows(summary(page), "a slot of its saga or its locks (tram/seat), behind tram-1");
+});
+
+it("the form starts a run with a delay", async ({ page, stage, open, sees, axe }) => {
+  await store(stage, "renewal", []);
+  await open("/sagas/renewal?tab=start");
+  await page.getByLabel("Gid").fill("renewal-1");
+  await page.getByLabel("Delay").fill("30d");
+  await sees(/saga run renewal .*--delay 30d/);
+  await axe();
+  await button(page, "Start the run").click();
+  await shows(page.getByRole("status"), /renewal-1Queued/);
+  await link(page, "renewal-1").click();
+  await shows(summary(page), /waits for the end of its delay, in (29|30) d/);
+  await sees("Delayed until");
 });

@@ -26,7 +26,25 @@ const ABOUT_CALLS =
 const ABOUT_MESSAGES =
   "An edit replaces all messages of the branch. A message keeps its id, so a receiver that has the old one takes the new one for a duplicate.";
 
+const ABOUT_ROWS =
+  "This request replaces that of the row, and has the rights of its outbox table. If the field begins empty, the row's text is in the transaction's input.";
+
 const TARGETS = { request: "Method and path", posted: "Path", published: "Destination" };
+
+function BodyField(props: { label: string; call: DraftCall; onChange: (call: DraftCall) => void }) {
+  const { label, call, onChange } = props;
+  return (
+    <Field label={label}>
+      <textarea
+        class="mono"
+        spellcheck={false}
+        rows={Math.min(call.body.split("\n").length, 10)}
+        value={call.body}
+        onInput={(event) => onChange({ ...call, body: event.currentTarget.value })}
+      />
+    </Field>
+  );
+}
 
 function CallForm({ call, onChange }: { call: DraftCall; onChange: (call: DraftCall) => void }) {
   const isMessage = call.form !== "request";
@@ -56,15 +74,11 @@ function CallForm({ call, onChange }: { call: DraftCall; onChange: (call: DraftC
           </Check>
         </div>
       ))}
-      <Field label={isMessage ? "Message (JSON)" : "Body (JSON, or empty)"}>
-        <textarea
-          class="mono"
-          spellcheck={false}
-          rows={Math.min(call.body.split("\n").length, 10)}
-          value={call.body}
-          onInput={(event) => onChange({ ...call, body: event.currentTarget.value })}
-        />
-      </Field>
+      <BodyField
+        label={isMessage ? "Message (JSON)" : "Body (JSON, or empty)"}
+        call={call}
+        onChange={onChange}
+      />
     </fieldset>
   );
 }
@@ -104,6 +118,19 @@ function DraftForm({ draft, onChange }: { draft: Draft; onChange: (draft: Draft)
         isDelivery={draft.kind === "deliver"}
         onChange={(rules) => onChange({ ...draft, rules })}
       />
+    );
+  }
+  const [first] = draft.calls;
+  if (draft.isOutboxRow && first) {
+    return (
+      <>
+        <BodyField
+          label="Request (JSON)"
+          call={first}
+          onChange={(next) => onChange({ ...draft, calls: [next] })}
+        />
+        <p class="muted small">{ABOUT_ROWS}</p>
+      </>
     );
   }
   const has = (field: string) => draft.calls.some((call) => call.field === field);
@@ -157,7 +184,8 @@ export function useDraft(gid: string | undefined, name: string) {
     readBranch(gid, name).then(
       ({ tx, branch }) => {
         const original = branch && draftOf(gid, branch);
-        const amendment = branch && !original?.rules ? amendmentOf(tx, branch) : undefined;
+        const hasResponses = !original?.rules && !original?.isOutboxRow;
+        const amendment = branch && hasResponses ? amendmentOf(tx, branch) : undefined;
         if (isWanted) setState({ key, original, draft: original, amendment, fault });
       },
       (error: unknown) => isWanted && setState({ key, fault: messageOf(error) }),

@@ -10,7 +10,7 @@ import {
   stringifyJson,
   type Transaction,
 } from "../api";
-import { messageIdOf } from "../api/calls";
+import { messageIdOf, outboxOf } from "../api/calls";
 import { isStuckAtRules } from "./applies";
 
 export interface DraftHeader {
@@ -48,6 +48,8 @@ export interface Draft {
   /** The node does not show this and the next, and an edit replaces both. */
   orderKey: string;
   absentIsUndone: boolean;
+  /** Whether its one call carries out a row of an outbox table. Only the body can change then. */
+  isOutboxRow: boolean;
   /** Of a branch that is stuck because of them. Its calls stay, so the draft has none. */
   rules?: DraftRules;
 }
@@ -98,7 +100,16 @@ export async function readDraft(gid: string, name: string): Promise<Draft | unde
 /** The draft of a branch's calls, if it has any. */
 export function draftOf(gid: string, branch: BranchView): Draft | undefined {
   const { name, resource, kind = "prepare" } = branch;
-  const draft = { name, resource, kind, calls: [], orderKey: "", absentIsUndone: false };
+  const isOutboxRow = outboxOf(branch) !== undefined;
+  const draft = {
+    name,
+    resource,
+    kind,
+    calls: [],
+    orderKey: "",
+    absentIsUndone: false,
+    isOutboxRow,
+  };
   if (isStuckAtRules(branch)) {
     return { ...draft, rules: { if: branch.if ?? "", require: branch.require ?? "", until: "" } };
   }
@@ -146,7 +157,7 @@ function roundedNumbers(json: string): string[] {
 }
 
 /** What is lost if the draft is sent. */
-export function lossesOf({ calls, kind, orderKey, rules }: Draft): string[] {
+export function lossesOf({ calls, kind, orderKey, rules, isOutboxRow }: Draft): string[] {
   if (rules) return [];
   const losses = calls.flatMap(({ field, headers, body }) => [
     ...headers.flatMap(({ name, isDropped }) =>
@@ -156,7 +167,7 @@ export function lossesOf({ calls, kind, orderKey, rules }: Draft): string[] {
       (number) => `The number ${number} may lose digits. Put it in quotes to keep them all.`,
     ),
   ]);
-  if (kind === "deliver" && !orderKey) {
+  if (kind === "deliver" && !orderKey && !isOutboxRow) {
     losses.push("If the delivery has an order key, enter it again: without it, order is not kept.");
   }
   return losses;

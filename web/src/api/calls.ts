@@ -85,3 +85,7 @@ export const sagaOfCall = (call = ""): string | undefined => /^START \/(.+)$/.ex
 /** The saga that a branch starts. */
 export const startedSaga = (branch: BranchView): string | undefined =>
   sagaOfCall(branch.calls?.[0]?.call);
+
+/** The resource whose outbox table had the row that this delivery carries out, if it is one. */
+export const outboxOf = (branch: BranchView): string | undefined =>
+  /^OUTBOX \/(.+)$/.exec(branch.calls?.[0]?.call ?? "")?.[1];

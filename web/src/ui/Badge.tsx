@@ -41,7 +41,7 @@ export interface Look {
 const LOOKS = new Map<string, [string, Tone, IconName, string?]>([
   ["preparing", ["Preparing", "info", "clock", "It waits for votes. Nothing is decided."]],
   ["running", ["Running", "info", "clock"]],
-  ["queued", ["Queued", "info", "ring", "It has not begun, and waits for its locks."]],
+  ["queued", ["Queued", "info", "ring", "It has not begun, and waits its turn."]],
   ["held", ["Held", "voted", "pause", "All voted yes. Nothing is decided."]],
   ["deciding", ["Deciding", "info", "half", "The outcome is not known yet."]],
   ["committing", ["Committing", "decided", "arrow", "Decided to commit. Not applied everywhere."]],
@@ -72,6 +72,8 @@ const LOOKS = new Map<string, [string, Tone, IconName, string?]>([
   ["overdue", ["Overdue", "danger", "warning", "An event has not come in time."]],
   ["looping", ["Looping", "danger", "loop", "Its events cause each other again and again."]],
   ["suspended", ["Suspended", "warn", "pause", "Its calls wait until an operator resumes it."]],
+  ["draining", ["Draining", "ok", "check", "The node takes its rows."]],
+  ["blocked", ["Blocked", "danger", "warning", "Some of its rows cannot be taken."]],
   ["up", ["Up", "ok", "check"]],
   ["down", ["Down", "danger", "cross"]],
   ["owner", ["Owner", "ok", "check"]],

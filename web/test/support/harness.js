@@ -28,6 +28,7 @@ export const atEnd = (cleanup) => void cleanups.push(cleanup);
 /**
  * Returns `it(name, [options], body)`, whose tests share one stage, on which `prepare` has run.
  * `stageOptions` are those of `Stage.start`, but `store` is a function that makes the database.
+ * `settings` can be a function too, if they name a database.
  * The options are `role`, `look`, `timezoneId`, `prefix` (through a proxy) and those of `test`.
  * The body gets `{ stage, page, url, open, sees, settled, look, axe, allow }`.
  */
@@ -35,9 +36,11 @@ export function suite(prepare, stageOptions) {
   let staged;
   const start = async () => {
     const store = stageOptions?.store?.();
+    const given = stageOptions?.settings;
+    const settings = typeof given === "function" ? given() : given;
     const stage = new Stage();
     atEnd(() => stage.stop());
-    await stage.start({ ...stageOptions, store });
+    await stage.start({ ...stageOptions, store, settings });
     await prepare?.(stage);
     return stage;
   };

@@ -1,4 +1,4 @@
-// The PostgreSQL database of a cluster.
+// PostgreSQL databases, for a cluster's store or a resource.
 
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";

@@ -1,7 +1,7 @@
 import type { SagaQueue } from "../../api";
 import { href } from "../../router";
 import { Card, type Column, duration, plural, Table, timestamp, useNow } from "../../ui";
-import { AwaitedLocks } from "../locks/AwaitedLocks";
+import { QueueCause } from "../transaction/QueueCause";
 import "./overview.css";
 
 /** The address of the list of a saga's queued runs. */
@@ -35,7 +35,7 @@ const COLUMNS: Column<SagaQueue>[] = [
         <a class="mono" href={href("transactions", oldest_gid)}>
           {oldest_gid}
         </a>{" "}
-        waits for <AwaitedLocks queued={oldest} />
+        waits for <QueueCause queued={oldest} />
       </span>
     ),
   },
@@ -47,7 +47,7 @@ export function QueuedRuns({ all }: { all: SagaQueue[] }) {
   return (
     <Card
       title="Queued runs"
-      description="These runs have not begun. They wait for their locks, and their deadlines do not run."
+      description="These runs have not begun. They wait for a slot or their locks, and their deadlines do not run."
       flush
     >
       <Table label="Queued runs" columns={COLUMNS} rows={all} rowKey={({ saga }) => saga} />

@@ -7,6 +7,7 @@ import { Charts } from "./Charts";
 import { Concerns } from "./Concerns";
 import { useOverview } from "./history";
 import { Nodes } from "./Nodes";
+import { BlockedOutboxes, Outboxes } from "./Outboxes";
 import { QueuedRuns } from "./QueuedRuns";
 import { Resources } from "./Resources";
 import { Stages } from "./Stages";
@@ -29,10 +30,12 @@ export function OverviewPage() {
         {(overview) => (
           <>
             <Verdict overview={overview} isStale={live.error !== undefined} />
+            <BlockedOutboxes all={overview.outboxes ?? []} />
             <Suspensions all={overview.suspensions ?? []} />
             <Concerns overview={overview} onDone={live.refresh} />
             <Stages overview={overview} />
             <QueuedRuns all={overview.queues ?? []} />
+            <Outboxes all={overview.outboxes ?? []} />
             <Resources resources={overview.resources} suspensions={overview.suspensions ?? []} />
             {overview.workers && <Queues all={overview.workers} />}
             {overview.subscriptions && <Subscriptions all={overview.subscriptions} />}

@@ -1,7 +1,17 @@
 /** A version of a saga as it was applied. */
-import type { Branch, Saga } from "../../api";
+import type { Branch, QueueOptions, Saga } from "../../api";
 import { isOnAbort } from "../../api/calls";
-import { Card, type Column, Json, KeyValues, Notice, ruleLines, Table, Time } from "../../ui";
+import {
+  Card,
+  type Column,
+  Json,
+  KeyValues,
+  Notice,
+  plural,
+  ruleLines,
+  Table,
+  Time,
+} from "../../ui";
 import { durationOf, kindOf, retryLine, termsOf, undoOf, undoTermsOf, workOf } from "./branches";
 
 function Terms({ code, terms }: { code: string; terms: string[] }) {
@@ -25,6 +35,20 @@ function Undo({ branch }: { branch: Branch }) {
   return <span class="muted">{words[branch.kind ?? "prepare"]}</span>;
 }
 
+function QueueTerms({ queue: { key, concurrency } }: { queue: QueueOptions }) {
+  return (
+    <>
+      {concurrency ? `At most ${plural(concurrency, "run")}` : "Any number of runs"} at once
+      {key && (
+        <>
+          {" "}
+          for each <code>{key}</code>
+        </>
+      )}
+    </>
+  );
+}
+
 const COLUMNS: Column<Branch>[] = [
   { title: "Branch", cell: (branch) => <span class="mono">{branch.name}</span> },
   { title: "Kind", cell: kindOf },
@@ -35,7 +59,7 @@ const COLUMNS: Column<Branch>[] = [
 
 /** The limits, the branches, the warnings of lint, and the whole definition. */
 export function Definition({ saga: { definition, findings, applied_at_ms } }: { saga: Saga }) {
-  const { locks = [], isolation, defaults, branches } = definition;
+  const { locks = [], isolation, queue, defaults, branches } = definition;
   const labels = Object.entries(definition.labels ?? {}).map((label) => label.join("="));
   return (
     <>
@@ -47,6 +71,7 @@ export function Definition({ saga: { definition, findings, applied_at_ms } }: { 
             ["Votes within", durationOf(definition.timeout_ms, definition.timeout)],
             ["Decided within", durationOf(definition.deadline_ms, definition.deadline)],
             ["Isolation", isolation],
+            ["Queue", queue && <QueueTerms queue={queue} />],
             ["Holds the locks", locks.length > 0 && <code>{locks.join(", ")}</code>],
             ["Waits for locks", durationOf(definition.lock_wait_ms, definition.lock_wait)],
             ["Default retries", retryLine(defaults?.retry ?? undefined)],

@@ -23,7 +23,7 @@ export function Queue({ saga }: { saga: string }) {
   if (!mayBeOmitted || !list.data?.transactions.length) return null;
   return (
     <Notice title="Queued runs">
-      Some runs have not begun, and wait for their locks. <a href={queueHref(saga)}>List them</a>
+      Some runs have not begun, and wait their turn. <a href={queueHref(saga)}>List them</a>
     </Notice>
   );
 }

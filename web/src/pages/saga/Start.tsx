@@ -3,7 +3,16 @@ import { useRef } from "preact/hooks";
 import { CommandLine, words } from "../../actions";
 import { path, type SagaDefinition, stringifyJson, type Transaction, useLive } from "../../api";
 import { href } from "../../router";
-import { Button, Card, ErrorState, Field, Notice, Segments, StateBadge } from "../../ui";
+import {
+  Button,
+  Card,
+  ErrorState,
+  Field,
+  Notice,
+  Segments,
+  shownState,
+  StateBadge,
+} from "../../ui";
 import { splitStack } from "../transaction/facts";
 import { faultsOf } from "./draft";
 import { Control, Members } from "./Fields";
@@ -23,7 +32,7 @@ function Started({ gid }: { gid: string }) {
         <a class="mono" href={href("transactions", gid)}>
           {gid}
         </a>
-        {run && <StateBadge state={run.state} />}
+        {run && <StateBadge state={shownState(run)} />}
         {run?.stuck && <StateBadge state="stuck" />}
       </span>
       {run?.reason && <p>{splitStack(run.branches ?? [], run.reason.message)[0]}</p>}
@@ -112,6 +121,14 @@ function Form({ input, starter }: { input: Input; starter: Starter }) {
             onInput={(event) => starter.setGid(event.currentTarget.value)}
           />
         </Field>
+        <Field label="Delay" hint="Such as 10m or 30d: the run is queued for that time. Optional.">
+          <input
+            class="mono"
+            spellcheck={false}
+            value={starter.delay}
+            onInput={(event) => starter.setDelay(event.currentTarget.value)}
+          />
+        </Field>
       </fieldset>
       <div role="status" class="saga-outcome">
         <Outcome starter={starter} />
@@ -133,6 +150,7 @@ export function Start({ definition, hidden }: { definition: SagaDefinition; hidd
   const flags = {
     version: String(definition.version),
     gid: starter.gid,
+    delay: starter.delay.trim(),
     input: stringifyJson(input.value),
   };
   const views = (

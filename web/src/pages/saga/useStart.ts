@@ -15,10 +15,13 @@ export type Attempt =
 /** The state of starting one run. */
 export interface Starter {
   gid: string;
+  /** Such as `10m`, or empty. */
+  delay: string;
   attempt: Attempt;
-  /** Whether gid and input must stay as they were sent. */
+  /** Whether gid, delay and input must stay as they were sent. */
   isFixed: boolean;
   setGid: (gid: string) => void;
+  setDelay: (delay: string) => void;
   /** Gives the refusal, if it is certain that nothing has begun. */
   send: (input: unknown) => Promise<ApiError | undefined>;
   /** Prepares for another run, under a new gid. */
@@ -37,6 +40,7 @@ export function useStart({ name, version }: SagaDefinition): Starter {
   const { query } = useRoute();
   const prefix = useScope()?.prefixes?.[0];
   const [gid, setGid] = useState(() => query.gid ?? newGid(name, prefix));
+  const [delay, setDelay] = useState("");
   const [attempt, setAttempt] = useState<Attempt>({ stage: query.gid ? "kept" : "new" });
   const sent = useRef({ inFlight: false, mayHaveBegun: false }).current;
   const send = async (input: unknown) => {
@@ -45,7 +49,8 @@ export function useStart({ name, version }: SagaDefinition): Starter {
     setAttempt({ stage: "sending" });
     setQuery({ gid });
     try {
-      await post(path`v1/sagas/${name}:run`, { gid, version, input, wait: "none" });
+      const run = { gid, version, input, delay: delay.trim() || undefined, wait: "none" };
+      await post(path`v1/sagas/${name}:run`, run);
       setAttempt({ stage: "started" });
     } catch (caught) {
       const error = caught as ApiError;
@@ -70,5 +75,5 @@ export function useStart({ name, version }: SagaDefinition): Starter {
     setQuery({ gid: "" });
   };
   const isFixed = ["sending", "unknown", "started"].includes(attempt.stage);
-  return { gid, attempt, isFixed, setGid, send, reset };
+  return { gid, delay, attempt, isFixed, setGid, setDelay, send, reset };
 }

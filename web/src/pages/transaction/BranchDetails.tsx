@@ -13,6 +13,7 @@ import {
   branchesOf,
   isFunction,
   isOnAbort,
+  outboxOf,
   signalsOf,
   startedSaga,
 } from "./facts";
@@ -66,6 +67,8 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
   const order = branchesOf(tx).map(({ name, after = [] }) => ({ id: name, after }));
   const { resource, id, output, output_json: exact, last_answer: answer } = branch;
   const saga = startedSaga(branch);
+  const outbox = outboxOf(branch);
+  const isInsideNode = saga || outbox;
   const run = saga && (output as { gid?: unknown } | null | undefined)?.gid;
   const first = waitsFor(tx, branch);
   const attempts = attemptCounts(tx, branch)?.replace(" attempts", "") ?? branch.attempts;
@@ -75,13 +78,14 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
       items={[
         [
           "Resource",
-          !saga && resource && (
+          !isInsideNode && resource && (
             <a href={href("transactions", undefined, { resource })}>{resource}</a>
           ),
         ],
+        ["Outbox table of", outbox],
         ["Starts", saga && <a href={href("sagas", saga)}>{saga}</a>],
         ["Run", typeof run === "string" && <a href={href("transactions", run)}>{run}</a>],
-        ["Id there", !saga && !branch.wait && id && <Code text={id} />],
+        ["Id there", !isInsideNode && !branch.wait && id && <Code text={id} />],
         ["After", directPredecessors(order).get(branch.name)?.join(", ")],
         ["Only if", branch.if && <Code text={branch.if} />],
         ["Requires", branch.require && <Code text={branch.require} />],

@@ -3,7 +3,7 @@
 import { type BranchView, type CallView, destinationOf, type Transaction } from "../../api";
 import { Badge, Code, Json, ruleLines } from "../../ui";
 import { curlOf } from "./curl";
-import { dueVerb, isFunction, shownIndex, startedSaga } from "./facts";
+import { dueVerb, isFunction, outboxOf, shownIndex, startedSaga } from "./facts";
 
 interface Props {
   tx: Transaction;
@@ -17,7 +17,8 @@ const locationPoll = ({ name }: BranchView) => `GET {{response(outputs['${name}'
 function ByHand({ tx, branch, call }: Props) {
   // Any other call would be repeated, or go against the decision.
   if (!call.sent || call.sql || dueVerb(tx, branch) !== call.verb) return null;
-  if (destinationOf(call) !== undefined || isFunction(branch) || startedSaga(branch)) return null;
+  const isInsideNode = startedSaga(branch) || outboxOf(branch);
+  if (destinationOf(call) !== undefined || isFunction(branch) || isInsideNode) return null;
   return (
     <details>
       <summary>Send the {call.verb} by hand</summary>

@@ -3,7 +3,7 @@
 import type { AbortReason, BranchView, Transaction } from "../../api";
 import { href } from "../../router";
 import { Code, Icon, lookOf, shownState, Time } from "../../ui";
-import { AwaitedLocks } from "../locks/AwaitedLocks";
+import { QueueCause } from "./QueueCause";
 import { runsOf } from "./attempts";
 import { Countdown } from "./Countdown";
 import {
@@ -126,7 +126,7 @@ function Why({ tx }: { tx: Transaction }) {
         {tx.queued && (
           <p>
             It was queued <Time ms={tx.queued.since_ms} />, and waits for{" "}
-            <AwaitedLocks queued={tx.queued} />.
+            <QueueCause queued={tx.queued} />.
           </p>
         )}
         {troubles.slice(0, TROUBLES_MAX).map((branches) => (

@@ -7,6 +7,7 @@ import {
   failureOf,
   isOnAbort,
   isReservation,
+  outboxOf,
   startedSaga,
   was,
 } from "../../api/calls";
@@ -24,6 +25,8 @@ export const decidesWithShards = (tx: Transaction): boolean => (tx.decide ?? "lo
 export function kindOf(branch: BranchView): string {
   const saga = startedSaga(branch);
   if (saga) return `starts ${saga}${isOnAbort(branch) ? " on abort" : ""}`;
+  const outbox = outboxOf(branch);
+  if (outbox) return `outbox row of ${outbox}`;
   if (branch.session) return "session";
   if (branch.wait) return "wait";
   if (branch.kind === "step") return "step";
@@ -33,7 +36,7 @@ export function kindOf(branch: BranchView): string {
 
 /** The resource of a branch, and the destination if it publishes. */
 export const placeOf = (tx: Transaction, branch: BranchView): string =>
-  startedSaga(branch)
+  startedSaga(branch) || outboxOf(branch)
     ? ""
     : [branch.resource, publishesTo(branch, dueVerb(tx, branch))].filter(Boolean).join(" → ");
 

@@ -42,6 +42,8 @@ function About({ tx }: { tx: Transaction }) {
             "Protocol",
             decidesWithShards(tx) && `${tx.decide}: its shards may decide without the node`,
           ],
+          ["Queue key", tx.queued?.key && <Code text={tx.queued.key} />],
+          ["Delayed until", tx.queued?.delayed_until_ms && timestamp(tx.queued.delayed_until_ms)],
           [tx.queued ? "Queued" : "Begun", begun && timestamp(begun.at_ms)],
           ["Decided", tx.decided_at_ms && timestamp(tx.decided_at_ms)],
           ["Command", <CommandLine words={["tx", "show", tx.gid]} />],

@@ -158,9 +158,10 @@ const BRANCH_LINES_MAX = 4;
 export function nextOf(tx: Transaction): Next[] {
   if (isOver(tx)) return [];
   if (tx.queued && !tx.stuck) {
-    const free = tx.queued.locks.length === 1 ? "its lock is free" : "all its locks are free";
+    const { length } = tx.queued.locks;
+    const free = length === 1 ? " and its lock is free" : " and all its locks are free";
     return [
-      { text: `It begins when its turn has come and ${free}` },
+      { text: `It begins when its turn has come${length > 0 ? free : ""}` },
       { text: "Its deadline does not run until then" },
     ];
   }

@@ -19,7 +19,7 @@ import {
   Table,
   Time,
 } from "../../ui";
-import { AwaitedLocks } from "../locks/AwaitedLocks";
+import { QueueCause } from "../transaction/QueueCause";
 import { bareAnswer, callName, named } from "../transaction/facts";
 import { Sentence } from "../transaction/Sentence";
 import { awaited } from "../transaction/waits";
@@ -122,7 +122,7 @@ function Where({ line }: { line: TransactionLine }) {
   if (line.queued) {
     return (
       <div class="txs-queued">
-        Waits for <AwaitedLocks queued={line.queued} />
+        Waits for <QueueCause queued={line.queued} />
         <span class="muted">
           , queued <Time ms={line.queued.since_ms} />
         </span>
