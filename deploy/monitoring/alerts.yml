@@ -310,6 +310,27 @@ groups:
           summary: "It is not known whether all is well at {{ $labels.instance }}"
           runbook: docs/how-to/runbook.md#health-is-not-known
 
+  - name: handfast-outbox
+    rules:
+      - alert: HandfastOutboxBlocked
+        expr: handfast_outbox_blocked == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Rows of the outbox table of {{ $labels.resource }} cannot be taken"
+          runbook: docs/how-to/runbook.md#rows-stay-in-an-outbox-table
+
+      - alert: HandfastOutboxBehind
+        expr: |
+          handfast_outbox_oldest_row_milliseconds > 60000
+          unless on (job, resource) ALERTS{alertname="HandfastOutboxBlocked", alertstate="firing"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Rows wait in the outbox table of {{ $labels.resource }} for more than a minute
+          runbook: docs/how-to/runbook.md#rows-stay-in-an-outbox-table
+
   - name: handfast-locks-and-events
     rules:
       - alert: HandfastLockLost

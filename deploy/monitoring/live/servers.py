@@ -39,6 +39,7 @@ takeover_after_ms = 30000
 
 [resources.bank]
 url = "{postgres}/postgres"
+outbox = true
 
 [resources.shop]
 url = "service+http://{service}"
@@ -192,6 +193,8 @@ class Servers:
         table = "CREATE TABLE account AS SELECT 1 AS id, 0 AS balance"
         psql: Command = [programs / "psql", "-Xq", "-U", "postgres", *address]
         subprocess.run([*psql, "-c", "CREATE DATABASE store", "-c", table], check=True)
+        outbox = subprocess.check_output([self.binary, "outbox", "schema", "--for", "postgres"])
+        subprocess.run([*psql, "-v", "ON_ERROR_STOP=1"], input=outbox, check=True)
 
     def start_prometheus(self) -> None:
         """With the configuration that users get, but for its targets and intervals."""
