@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
+	"handfast"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -14,6 +16,7 @@ import (
 // Settle waits until a transaction has ended everywhere, with its undos and deliveries, or waits
 // for a signal, a time or an operator. It returns the state, such as "committed" or "running".
 // A queued run has settled during its delay, and while it is behind a lease or a run that waits.
+// In a saga with a Queue, all runs that have begun must wait.
 //
 // Settle knows nothing of rows that are still in an outbox table: it fails for a run that has not
 // appeared yet. Wait for such a run with [handfast.RunHandle.Wait].
@@ -23,7 +26,7 @@ func (n *Node) Settle(ctx context.Context, gid string) (state string, _ error) {
 
 // FastForward is [Node.Settle], but skips the pauses between retries, and each wait with a limit.
 // It skips no time while a function of this transaction runs, but the clock is that of all.
-// For a queued run, it skips the delay, and then the pauses and waits of the run ahead.
+// For a queued run, it skips the delay, and then the pauses and waits of those runs.
 func (n *Node) FastForward(ctx context.Context, gid string) (state string, _ error) {
 	return n.settle(ctx, gid, true)
 }
@@ -34,6 +37,20 @@ type progress struct {
 	nextTimer int64
 	// Whether it does nothing until a signal, a time or an operator comes.
 	isWaiting bool
+}
+
+func (p progress) isWorking() bool { return p == progress{} }
+
+// and is the progress of two transactions together.
+func (p progress) and(other progress) progress {
+	if p.isWorking() || other.isWorking() {
+		return progress{}
+	}
+	if p.nextTimer == 0 || (other.nextTimer > 0 && other.nextTimer < p.nextTimer) {
+		p.nextTimer = other.nextTimer
+	}
+	p.isWaiting = p.isWaiting && other.isWaiting
+	return p
 }
 
 func (n *Node) settle(ctx context.Context, gid string, skipsTime bool) (state string, _ error) {
@@ -49,7 +66,7 @@ func (n *Node) settle(ctx context.Context, gid string, skipsTime bool) (state st
 		found := progressOf(view)
 		if view.Queued != nil {
 			var err error
-			if found, err = n.progressInQueue(ctx, view.Queued); err != nil {
+			if found, err = n.progressInQueue(ctx, view); err != nil {
 				return state, fmt.Errorf("%s has not settled: %w", gid, err)
 			}
 		}
@@ -83,7 +100,60 @@ func progressOf(view *wire.Transaction) progress {
 	return progress{nextTimer: nextTimer(view), isWaiting: isWaiting}
 }
 
-func (n *Node) progressInQueue(ctx context.Context, queued *wire.QueuedRun) (progress, error) {
+func (n *Node) progressInQueue(ctx context.Context, view *wire.Transaction) (progress, error) {
+	queued := view.Queued
+	found, err := n.holdOrDelay(ctx, queued)
+	if err != nil || found.isWaiting || queued.Behind == "" {
+		return found, err
+	}
+	ahead, response := n.read(ctx, queued.Behind)
+	switch {
+	case ahead != nil:
+		found = progressOf(ahead)
+	case response.Code() == "no_such_transaction":
+		// It is the owner of a lease, which only the test can release.
+		found = progress{isWaiting: true}
+	default:
+		return progress{}, fmt.Errorf("it is behind %s: %s", queued.Behind, response.Why)
+	}
+	// Only a run of the same saga can have a slot. The key does not tell, because it may be empty.
+	if ahead == nil || view.Saga == "" || sagaOf(ahead) != sagaOf(view) {
+		return found, nil
+	}
+	inSlots, err := n.progressInSlots(ctx, view)
+	return found.and(inSlots), err
+}
+
+// progressInSlots is that of all begun runs of a queued run's saga, because the node names only one
+// run with a slot, and shows no key of a run that has begun.
+func (n *Node) progressInSlots(ctx context.Context, view *wire.Transaction) (progress, error) {
+	filter := handfast.RunFilter{Saga: sagaOf(view), State: "open"}
+	all := progress{isWaiting: true}
+	for run, err := range n.Client.ListRuns(ctx, filter) {
+		if err != nil {
+			return progress{}, err
+		}
+		if run.Queued != nil && run.Queued.Key != view.Queued.Key {
+			continue
+		}
+		other, response := n.read(ctx, run.GID)
+		switch {
+		case other == nil:
+			return progress{}, fmt.Errorf("it may be behind %s: %s", run.GID, response.Why)
+		case other.Queued == nil:
+			all = all.and(progressOf(other))
+		case other.Queued.Behind == "":
+			// Without a hold or a delay, it is about to begin.
+			if own, err := n.holdOrDelay(ctx, other.Queued); err != nil || !own.isWaiting {
+				return progress{}, err
+			}
+		}
+	}
+	return all, nil
+}
+
+// holdOrDelay is zero unless a queued run waits for an operator, or for the end of its delay.
+func (n *Node) holdOrDelay(ctx context.Context, queued *wire.QueuedRun) (progress, error) {
 	if queued.OnHold {
 		return progress{isWaiting: true}, nil
 	}
@@ -93,18 +163,13 @@ func (n *Node) progressInQueue(ctx context.Context, queued *wire.QueuedRun) (pro
 			return progress{nextTimer: queued.DelayedUntil, isWaiting: true}, err
 		}
 	}
-	if queued.Behind == "" {
-		return progress{}, nil
-	}
-	ahead, response := n.read(ctx, queued.Behind)
-	switch {
-	case ahead != nil:
-		return progressOf(ahead), nil
-	case response.Code() == "no_such_transaction":
-		// It is the owner of a lease, which only the test can release.
-		return progress{isWaiting: true}, nil
-	}
-	return progress{}, fmt.Errorf("it is behind %s: %s", queued.Behind, response.Why)
+	return progress{}, nil
+}
+
+// sagaOf is the name without the version.
+func sagaOf(view *wire.Transaction) string {
+	name, _, _ := strings.Cut(view.Saga, "@")
+	return name
 }
 
 func (n *Node) advanceTo(ctx context.Context, unixMilli int64) error {

@@ -8,10 +8,12 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"handfast"
+	"handfast/handfasttest"
 )
 
 func TestAQueuedRunIsListedAndCancelled(t *testing.T) {
@@ -103,4 +105,53 @@ func TestADelayedRunIsAwaitedAndListed(t *testing.T) {
 		check(t, run.Queued.DelayedUntil.UnixMilli() == 9000, run.Queued)
 	}
 	check(t, handfast.StartBranch("a", handfast.SagaRun{Delay: time.Hour}).Delay == time.Hour)
+}
+
+func TestAQueuedRunSettlesOnlyIfAllSlotsStayTaken(t *testing.T) {
+	for concurrency, state := range map[int]string{1: "running", 2: "committed"} {
+		ctx, name := t.Context(), rand.Text()
+		saga := handfast.NewSaga[cargo](handfast.SagaConfig{
+			Name: name, Version: 1, Deadline: time.Hour,
+			Queue: handfast.QueueOptions{Concurrency: concurrency},
+		})
+		handfast.AddBranch[any](saga, branch{Name: "paid", Kind: handfast.Wait, Signal: "paid"})
+		var called sync.Map
+		book := func(_ context.Context, call *handfast.SagaCall[cargo]) (any, error) {
+			if _, isRepeat := called.LoadOrStore(call.GID, true); isRepeat {
+				return nil, nil
+			}
+			return nil, handfast.RetryLater(100 * time.Millisecond)
+		}
+		handfast.WorkerStep(saga, branch{Name: "book"}, book, nil)
+		node.Worker(t, handfast.WorkerConfig{}, saga)
+		first, last := must(saga.Start(ctx, hf, name+"-ann", cargo{})), ""
+		for _, customer := range []string{"-bob", "-cat", "-dan"} {
+			last = must(saga.Start(ctx, hf, name+customer, cargo{}))
+			must(hf.Signal(ctx, last, "paid", nil))
+		}
+		check(t, must(node.Settle(ctx, last)) == state, concurrency)
+		must(hf.Signal(ctx, first, "paid", nil))
+		check(t, must(node.Settle(ctx, last)) == "committed", concurrency)
+	}
+}
+
+func TestFastForwardSkipsADelayAndTheWaitsInAnySlot(t *testing.T) {
+	ctx, own := t.Context(), handfasttest.Start(t, handfasttest.Config{})
+	saga := handfast.NewSaga[cargo](handfast.SagaConfig{
+		Name: "import", Version: 1, Deadline: 24 * time.Hour,
+		Queue: handfast.QueueOptions{Concurrency: 2},
+	})
+	handfast.AddBranch[any](saga, branch{Name: "paid", Kind: handfast.Wait, Signal: "paid"})
+	handfast.AddBranch[any](saga, branch{Name: "rest", Kind: handfast.Wait, Delay: time.Hour})
+	handfast.WorkerStep(saga, branch{Name: "book"},
+		func(context.Context, *handfast.SagaCall[cargo]) (any, error) { return nil, nil }, nil)
+	own.Worker(t, handfast.WorkerConfig{}, saga)
+	must(saga.Start(ctx, own.Client, "ann", cargo{}))
+	must(saga.Start(ctx, own.Client, "bob", cargo{}))
+	must(saga.WithDelay(time.Minute).Start(ctx, own.Client, "cat", cargo{}))
+	must(own.Client.Signal(ctx, "bob", "paid", nil))
+	must(own.Client.Signal(ctx, "cat", "paid", nil))
+	check(t, must(own.Settle(ctx, "cat")) == "running")
+	check(t, must(own.FastForward(ctx, "cat")) == "committed")
+	check(t, must(own.Settle(ctx, "ann")) == "running")
 }

@@ -4,7 +4,7 @@ import pytest
 from libraries import done
 from recorder import eventually
 
-from handfast import Aborted, AsyncHandfast, Branches, Handfast, Saga, Template, Unknown
+from handfast import Aborted, AsyncHandfast, Branches, Handfast, RetryLater, Saga, Template, Unknown
 
 
 def test_a_queued_run_is_listed_shown_and_cancelled(hf):
@@ -75,3 +75,38 @@ def test_settle_returns_a_run_that_is_queued_behind_a_waiting_one(handfast_sagas
     test.hf.signal("bob", "paid")
     test.hf.signal("ann", "paid")
     assert test.settle("bob")["state"] == "committed"
+
+
+@pytest.mark.parametrize(("concurrency", "state"), [(1, "running"), (2, "committed")])
+def test_settle_returns_a_queued_run_only_if_all_slots_stay_taken(
+    handfast_sagas, concurrency, state
+):
+    saga, called = (
+        Saga("import", version=1, deadline="1h", queue={"concurrency": concurrency}),
+        set(),
+    )
+    saga.wait("paid", signal="paid")
+
+    @saga.external
+    def book(gid):
+        if gid not in called:
+            called.add(gid)
+            raise RetryLater(60)
+
+    test = handfast_sagas(saga)
+    test.hf.start_saga(saga, gid="ann")
+    for gid in ["bob", "cat", "dan"]:
+        test.hf.start_saga(saga, gid=gid).signal("paid")
+    assert test.settle("dan")["state"] == state
+    test.hf.signal("ann", "paid")
+    assert test.settle("dan")["state"] == "committed"
+
+
+def test_settle_returns_a_delayed_run_until_its_time(handfast_sagas):
+    saga = Saga("renewal", version=1)
+    saga.external(lambda: None, name="charge")
+    test = handfast_sagas(saga)
+    test.hf.start_saga(saga, gid="ann", delay="30d")
+    assert "queued" in test.settle("ann")
+    test.advance("30d")
+    assert test.settle("ann")["state"] == "committed"

@@ -96,14 +96,15 @@ export class TestNode implements AsyncDisposable {
    * which moves the clock by seconds, or by minutes if an undo or delivery keeps failing.
    *
    * A queued run only waits if its delay is not over, or the run ahead of it has settled without
-   * ending. Rows in an outbox table are not waited for: a run that has not appeared is an error.
+   * ending; in a saga with a `queue`, all runs that have begun must have. Rows in an outbox table
+   * are not waited for: a run that has not appeared is an error.
    */
   async settle(gid: string, timeoutMs = 60_000): Promise<wire.Transaction> {
     for (const backoff = new Backoff(5, 50, timeoutMs); ;) {
       const run = await this.client.get(gid);
       if (ENDED_STATES.includes(run.state) || run.stuck) return run;
       if (run.queued) {
-        if (await this.#staysQueued(gid, run.queued, backoff.left())) return this.client.get(gid);
+        if (await this.#staysQueued(run, backoff)) return this.client.get(gid);
       } else if (run.waiting?.length && (await this.#onlyWaits(gid))) {
         return this.client.get(gid);
       }
@@ -148,17 +149,43 @@ export class TestNode implements AsyncDisposable {
     return this.stop();
   }
 
-  async #staysQueued(gid: string, queued: wire.QueuedRun, timeoutMs: number): Promise<boolean> {
-    const { behind, delayed_until_ms: dueMs, on_hold } = queued;
-    if (on_hold || (dueMs !== undefined && dueMs > Number(await this.advance(0)))) return true;
+  async #staysQueued(run: wire.Transaction, backoff: Backoff): Promise<boolean> {
+    const { gid, saga = "", queued } = run;
+    if (!queued) return false;
+    if (await this.#isHeldOrDelayed(queued)) return true;
+    const { behind, key } = queued;
     if (behind === undefined || behind === gid) return false;
-    const ahead = await this.settle(behind, timeoutMs).catch((error: unknown) => {
-      // The owner of a lease is no transaction.
-      if (error instanceof ProblemError && error.status < 500) return undefined;
-      throw error;
-    });
-    if (ahead && ENDED_STATES.includes(ahead.state)) return false;
+    if (!(await this.#staysOpen(behind, backoff))) return false;
+    if (key !== undefined && !(await this.#slotsStayTaken(saga, key, backoff))) return false;
     return (await this.client.get(gid)).queued?.behind === behind;
+  }
+
+  async #isHeldOrDelayed({ on_hold, delayed_until_ms: dueMs }: wire.QueuedRun): Promise<boolean> {
+    return on_hold || (dueMs !== undefined && dueMs > Number(await this.advance(0)));
+  }
+
+  /** The node names only one run with a slot, and shows no key of a run that has begun. */
+  async #slotsStayTaken(saga: string, key: string, backoff: Backoff): Promise<boolean> {
+    for await (const line of this.client.listRuns({ saga: saga.split("@")[0], state: "open" })) {
+      if (line.queued && line.queued.key !== key) continue;
+      const { queued } = await this.client.get(line.gid);
+      // A queued run that is behind nobody is about to begin.
+      const stays = queued
+        ? queued.behind !== undefined || (await this.#isHeldOrDelayed(queued))
+        : await this.#staysOpen(line.gid, backoff);
+      if (!stays) return false;
+    }
+    return true;
+  }
+
+  async #staysOpen(gid: string, backoff: Backoff): Promise<boolean> {
+    try {
+      return !ENDED_STATES.includes((await this.settle(gid, backoff.left())).state);
+    } catch (error) {
+      // The owner of a lease is no transaction.
+      if (error instanceof ProblemError && error.status < 500) return true;
+      throw error;
+    }
   }
 
   async #onlyWaits(gid: string): Promise<boolean> {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { json } from "node:stream/consumers";
 import { test } from "node:test";
 
-import { AbortedError, Handfast, saga, template } from "../src/index.js";
+import { AbortedError, Handfast, RetryLater, saga, template } from "../src/index.js";
 import { startNode } from "../src/testing.js";
 import { serve } from "./support/http.js";
 
@@ -72,16 +72,39 @@ test("a delayed start sends its delay, and waits beyond the 202", async () => {
 });
 
 test("`settle` returns a delayed run, and waits for one whose delay is over", async () => {
-  const queued = { since_ms: 0, locks: [], delayed_until_ms: 10 };
-  const delayed = { state: "running", queued };
-  const views = [delayed, delayed, delayed, delayed, { state: "committed" }];
-  let nowMs = 0;
-  await using server = await serve(({ method }, response) => {
-    response.end(JSON.stringify(method === "POST" ? { now_ms: nowMs } : views.shift()));
-  });
   await using node = await startNode();
-  node.url = server.url;
-  assert.deepEqual(await node.settle("a"), delayed);
-  nowMs = 10;
-  assert.equal((await node.settle("a")).state, "committed");
+  const renewal = saga("renewal", { version: 1, deadline: "1h" }).external("charge", {
+    do: () => null,
+  });
+  await node.worker(renewal);
+  await node.client.startSaga(renewal, { gid: "ann", input: {}, delay: "1h" });
+  assert.ok((await node.settle("ann")).queued);
+  await node.advance(3_600_000);
+  assert.equal((await node.settle("ann")).state, "committed");
+});
+
+test("`settle` returns a queued run only if all slots stay taken", async () => {
+  for (const [concurrency, state] of [
+    [1, "running"],
+    [2, "committed"],
+  ] as const) {
+    await using node = await startNode();
+    const called = new Set<string>();
+    const book = ({ gid }: { gid: string }): void => {
+      if (called.has(gid)) return;
+      called.add(gid);
+      throw new RetryLater(60_000);
+    };
+    const limited = saga("import", { version: 1, deadline: "1h", queue: { concurrency } })
+      .wait("paid", { signal: "paid" })
+      .external("book", { do: book });
+    await node.worker(limited);
+    for (const gid of ["ann", "bob", "cat", "dan"]) {
+      await node.client.startSaga(limited, { gid, input: {} });
+      if (gid !== "ann") await node.client.signal(gid, "paid");
+    }
+    assert.equal((await node.settle("dan")).state, state);
+    await node.client.signal("ann", "paid");
+    assert.equal((await node.settle("dan")).state, "committed");
+  }
 });

@@ -152,7 +152,8 @@ class SagaTest:
 
         That moves the clock by seconds, or by minutes if an undo or delivery keeps failing.
         A queued run only waits if its `delay` lasts, or if the run before it settles without
-        ending. Rows that are still in an outbox table are not awaited: such a run is `NotFound`.
+        ending; in a saga with a `queue`, all runs that have begun must. Rows that are still in an
+        outbox table are not awaited: such a run is `NotFound`.
         """
         end = time.monotonic() + timeout
         while time.monotonic() < end:
@@ -161,7 +162,7 @@ class SagaTest:
                 return run
             if run.get("waiting") and self._only_waits(gid):
                 return run
-            if (queued := run.get("queued")) and self._stays_queued(queued, end):
+            if (queued := run.get("queued")) and self._stays_queued(run, end):
                 latest = self.hf.get(gid)
                 if latest.get("queued") == queued:
                     return latest
@@ -170,14 +171,34 @@ class SagaTest:
             time.sleep(0.005)
         raise TimeoutError(f"`{gid}` is still at work")
 
-    def _stays_queued(self, queued: wire.QueuedRun, end: float) -> bool:
-        now_ms = self.node.advance(0).timestamp() * 1000
-        if queued.get("on_hold") or queued.get("delayed_until_ms", 0) > now_ms:
+    def _stays_queued(self, run: wire.Transaction, end: float) -> bool:
+        queued = run["queued"]
+        if self._is_held_or_delayed(queued):
             return True
-        if "behind" not in queued:
+        if "behind" not in queued or not self._stays_open(queued["behind"], end):
             return False
+        return "key" not in queued or self._slots_stay_taken(run["saga"], queued["key"], end)
+
+    def _is_held_or_delayed(self, queued: wire.QueuedRun) -> bool:
+        now_ms = self.node.advance(0).timestamp() * 1000
+        return queued.get("on_hold", False) or queued.get("delayed_until_ms", 0) > now_ms
+
+    def _slots_stay_taken(self, saga: str, key: str, end: float) -> bool:
+        """The node names only one run with a slot, and shows no key of a run that has begun."""
+        for line in self.hf.list_runs(saga=saga.partition("@")[0], state="open"):
+            if "queued" in line and line["queued"].get("key") != key:
+                continue
+            if queued := self.hf.get(line["gid"]).get("queued"):
+                # A run that is behind nobody is about to begin.
+                if "behind" not in queued and not self._is_held_or_delayed(queued):
+                    return False
+            elif not self._stays_open(line["gid"], end):
+                return False
+        return True
+
+    def _stays_open(self, gid: str, end: float) -> bool:
         try:
-            return self.settle(queued["behind"], end - time.monotonic())["state"] not in _ENDED
+            return self.settle(gid, end - time.monotonic())["state"] not in _ENDED
         except (NotFound, BadRequest):
             # The lock's holder is the owner of a lease.
             return True

@@ -1,7 +1,6 @@
 package dev.handfast.test;
 
 import dev.handfast.Handfast;
-import dev.handfast.ProblemException;
 import dev.handfast.internal.Backoff;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.JsonObject;
@@ -28,7 +27,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.OptionalLong;
-import java.util.Set;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.extension.AfterAllCallback;
@@ -166,7 +164,8 @@ public final class HandfastNode
   /**
    * Waits for up to a minute until a transaction has ended everywhere, with its undos and
    * deliveries, or waits for a signal, a time or an operator. A queued run has settled while its
-   * delay lasts, or while it is behind a lease or a run that waits in such a way.
+   * delay lasts, or while it is behind a lease or a run that waits in such a way. In a saga with a
+   * queue, all runs that have begun must wait.
    *
    * <p>It does not know of rows that are still in an outbox table, and throws for their gids.
    *
@@ -178,7 +177,7 @@ public final class HandfastNode
 
   /**
    * As {@link #settle}, but skips the pauses between retries, delays, and waits that have a time
-   * limit, also those of the run that a queued one is behind. The clock stands for all
+   * limit, also those of the runs that a queued one is behind. The clock stands for all
    * transactions, and skips nothing while a function of this one runs.
    */
   public String fastForward(String gid) {
@@ -187,9 +186,10 @@ public final class HandfastNode
 
   private String settle(String gid, boolean skipsTime) {
     Backoff backoff = new Backoff(Duration.ofMillis(2), WITHIN);
+    ProgressReader reader = new ProgressReader(client(), () -> advanceBy(0));
     while (true) {
-      JsonObject view = read(gid);
-      Progress progress = progressOf(view);
+      JsonObject view = reader.read(gid);
+      ProgressReader.Progress progress = reader.progressOf(view);
       OptionalLong due = skipsTime ? progress.nextTimer() : OptionalLong.empty();
       if (due.isPresent() && !backoff.left().isNegative()) {
         advanceBy(Math.max(1, due.getAsLong() - advanceBy(0)));
@@ -201,81 +201,6 @@ public final class HandfastNode
             gid + " has not settled, but is " + view.text(Wire.Transaction.STATE));
       }
     }
-  }
-
-  private JsonObject read(String gid) {
-    return Internals.get().send(client(), "GET", "/v1/transactions/" + Transport.escape(gid), null);
-  }
-
-  private record Progress(boolean hasSettled, OptionalLong nextTimer) {
-    static final Progress BUSY = new Progress(false, OptionalLong.empty());
-    static final Progress BLOCKED = new Progress(true, OptionalLong.empty());
-  }
-
-  private Progress progressOf(JsonObject view) {
-    JsonObject queued = view.object(Wire.Transaction.QUEUED);
-    if (queued == null) {
-      return new Progress(hasSettled(view), nextTimer(view));
-    } else if (queued.flag(Wire.QueuedRun.ON_HOLD) || view.flag(Wire.Transaction.STUCK)) {
-      return Progress.BLOCKED;
-    } else if (queued.get(Wire.QueuedRun.DELAYED_UNTIL_MS) instanceof Long end
-        && end > advanceBy(0)) {
-      return new Progress(true, OptionalLong.of(end));
-    }
-    String behind = queued.text(Wire.QueuedRun.BEHIND);
-    return behind.isEmpty() ? Progress.BUSY : progressBehind(behind);
-  }
-
-  private Progress progressBehind(String holder) {
-    JsonObject view;
-    try {
-      view = read(holder);
-    } catch (ProblemException e) {
-      if (e.status() != 400 && e.status() != 404) {
-        throw e;
-      }
-      // The holder is the owner of a lease.
-      return Progress.BLOCKED;
-    }
-    // The place of a run that has ended is about to be free.
-    return hasEnded(view) ? Progress.BUSY : new Progress(hasSettled(view), nextTimer(view));
-  }
-
-  private static boolean hasEnded(JsonObject view) {
-    return Set.of("committed", "aborted", "mixed").contains(view.text(Wire.Transaction.STATE));
-  }
-
-  /** When the transaction goes on by itself. It is empty while a call runs. */
-  private static OptionalLong nextTimer(JsonObject view) {
-    List<Long> times = new ArrayList<>();
-    for (JsonObject branch : view.objects(Wire.Transaction.BRANCHES)) {
-      if (branch.object(Wire.BranchView.WAITING) != null) {
-        times.add(branch.object(Wire.BranchView.WAITING).number(Wire.Waiting.UNTIL_MS));
-      } else if (branch.get(Wire.BranchView.NEXT_ATTEMPT_AT_MS) != null) {
-        times.add(branch.number(Wire.BranchView.NEXT_ATTEMPT_AT_MS));
-      } else if (branch.text(Wire.BranchView.STATE).equals("working")) {
-        return OptionalLong.empty();
-      }
-    }
-    // A stuck call is retried for ever.
-    return times.stream()
-        .filter(time -> time > 0 && !view.flag(Wire.Transaction.STUCK))
-        .mapToLong(t -> t)
-        .min();
-  }
-
-  private static boolean hasSettled(JsonObject view) {
-    List<String> waiting =
-        view.objects(Wire.Transaction.WAITING).stream()
-            .map(it -> it.text(Wire.Waiting.BRANCH))
-            .toList();
-    boolean isBusy =
-        view.objects(Wire.Transaction.BRANCHES).stream()
-            .anyMatch(
-                it ->
-                    it.text(Wire.BranchView.STATE).equals("working")
-                        && !waiting.contains(it.text(Wire.BranchView.NAME)));
-    return hasEnded(view) || view.flag(Wire.Transaction.STUCK) || (!waiting.isEmpty() && !isBusy);
   }
 
   /** The last 200 lines of the node's log. */

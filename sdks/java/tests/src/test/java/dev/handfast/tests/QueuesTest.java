@@ -15,12 +15,15 @@ import dev.handfast.Template;
 import dev.handfast.UnknownOutcomeException;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.saga.Saga;
+import dev.handfast.service.RetryLater;
 import dev.handfast.test.HandfastNode;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.StreamSupport;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
@@ -105,6 +108,56 @@ class QueuesTest {
     }
     SagaRun delayed = SagaRun.of("jobs").gid("a").delay(Duration.ofHours(1));
     assertThrows(IllegalArgumentException.class, () -> Branch.start("next", delayed));
+  }
+
+  /** Its runs wait for the signal `paid`, and then call a function that first asks for a pause. */
+  private static Saga<Job> served(String name, int concurrency, Duration pause) {
+    Saga<Job> saga = Saga.of(name, 1, Job.class).deadline(Duration.ofDays(1)).queue(concurrency);
+    saga.add(Branch.waiting("paid").signal("paid"), Object.class);
+    Set<String> called = ConcurrentHashMap.newKeySet();
+    saga.external(
+        "book",
+        String.class,
+        call -> {
+          if (called.add(call.gid())) {
+            throw new RetryLater(pause);
+          }
+          return "booked";
+        });
+    node.worker(saga);
+    return saga;
+  }
+
+  private static String startPaid(Saga<Job> saga, String gid, Duration delay) {
+    saga.start(node.client(), gid, new Job("acme"), Map.of(), delay);
+    node.client().signal(gid, "paid", null);
+    return gid;
+  }
+
+  @Test
+  void aQueuedRunSettlesOnlyIfAllSlotsStayTaken() {
+    for (int concurrency : List.of(1, 2)) {
+      String name = "slots" + concurrency;
+      Saga<Job> saga = served(name, concurrency, Duration.ofMillis(100));
+      String first = saga.start(node.client(), name + "-ann", new Job("acme"));
+      startPaid(saga, name + "-bob", Duration.ZERO);
+      startPaid(saga, name + "-cat", Duration.ZERO);
+      String last = startPaid(saga, name + "-dan", Duration.ZERO);
+      assertEquals(concurrency == 1 ? "running" : "committed", node.settle(last));
+      node.client().signal(first, "paid", null);
+      assertEquals("committed", node.settle(last));
+    }
+  }
+
+  @Test
+  void fastForwardSkipsADelayAndThePausesInAnySlot() {
+    Saga<Job> saga = served("paused", 2, Duration.ofMinutes(2));
+    String first = saga.start(node.client(), "paused-ann", new Job("acme"));
+    startPaid(saga, "paused-bob", Duration.ZERO);
+    String last = startPaid(saga, "paused-cat", Duration.ofMinutes(1));
+    assertEquals("running", node.settle(last));
+    assertEquals("committed", node.fastForward(last));
+    assertEquals("running", node.settle(first));
   }
 
   private static List<RunSummary> listed(RunFilter filter) {
