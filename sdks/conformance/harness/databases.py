@@ -1,6 +1,7 @@
 """Databases whose users have only the rights that the manual names."""
 
 import secrets
+import subprocess
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
@@ -9,6 +10,8 @@ from urllib.parse import urlsplit
 
 import psycopg
 import pymysql
+
+from handfast import testing
 
 from . import eventually
 
@@ -63,6 +66,14 @@ class Database:
     def address(self, user: str) -> str:
         host = f"{self.server.hostname}:{self.server.port}"
         return f"{self.server.scheme}://{self.name}_{user}:secret@{host}/{self.name}"
+
+    def create_outbox_table(self) -> None:
+        command = [testing.binary(), "outbox", "schema", "--for", self.server.scheme]
+        schema = subprocess.run(command, capture_output=True, check=True, text=True).stdout
+        for statement in filter(str.strip, schema.split(";\n")):
+            self.run(statement)
+        self.run(f"GRANT SELECT, DELETE ON handfast_outbox TO {self.name}_node")
+        self.run(f"GRANT SELECT, INSERT ON handfast_outbox_owner TO {self.name}_node")
 
     def account(self, name: str) -> None:
         self.run(f"INSERT INTO account VALUES ('{name}', 100)")

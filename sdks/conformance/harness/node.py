@@ -14,7 +14,11 @@ from . import PATIENCE, SCOPED_TOKEN, SECRET, TOKEN, WRITE_TOKEN, eventually
 
 class Node:
     def __init__(
-        self, directory: Path, resources: dict[str, str], may_decide: Collection[str] = ()
+        self,
+        directory: Path,
+        resources: dict[str, str],
+        may_decide: Collection[str] = (),
+        outboxes: Collection[str] = (),
     ) -> None:
         self.binary, self.directory = testing.binary(), directory
         files = {"token": TOKEN, "scoped": SCOPED_TOKEN, "write": WRITE_TOKEN, "secret": SECRET}
@@ -36,6 +40,8 @@ class Node:
                 lines.append('signing_secret_file = "secret"')
             if name in may_decide:
                 lines.append("may_decide = true")
+            if name in outboxes:
+                lines.append("outbox = true")
         config = directory / "handfast.toml"
         config.write_text("\n".join(lines))
         node = testing.Node(config=config, directory=directory, env={}, timeout=PATIENCE)
@@ -53,11 +59,15 @@ class Node:
         """Skips time, for every transaction of this node."""
         self.http.post("/v1/clock:advance", json={"by_ms": by_ms}).raise_for_status()
 
+    def show(self, gid: str) -> Any:
+        """The transaction, or the problem if there is none."""
+        return self.http.get(f"/v1/transactions/{gid}").json()
+
     def ended(self, gid: str) -> Any:
         """The transaction, once every branch has applied its decision."""
 
         def look() -> Any:
-            shown = self.http.get(f"/v1/transactions/{gid}").json()
+            shown = self.show(gid)
             return shown.get("state") in ("committed", "aborted", "mixed") and shown
 
         return eventually(look)
@@ -66,7 +76,7 @@ class Node:
         """Returns once the run waits there for a signal or a time."""
 
         def look() -> bool:
-            shown = self.http.get(f"/v1/transactions/{gid}").json()
+            shown = self.show(gid)
             return any(wait["branch"] == branch for wait in shown.get("waiting", []))
 
         eventually(look)

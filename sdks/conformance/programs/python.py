@@ -405,6 +405,7 @@ async def delete_flow(hf: Any, command: Json) -> Json:
 
 CANCEL_SCOPES: list[Any] = []
 JOBS: dict[str, str] = {}
+OUTAGE_OPTIONS = ["start_without_node", "fail_fast"]
 OPS = [submit, saga, session, outbox, lock, append, follow, consume, project, serve]
 OPS += [start, wait, signal, cancel, cancel_run, snapshot, cut]
 OPS += [apply_flow, flows, flow, flow_runs, flow_run, delete_flow]
@@ -421,12 +422,16 @@ async def main() -> None:
         command = json.loads(line)
         try:
             file = Path(command["token_file"]) if "token_file" in command else None
-            hf = client(command.get("timeout_ms", 10_000), command.get("literal", False), file)
+            options = {name: True for name in OUTAGE_OPTIONS if command.get(name)}
+            timeout_ms = command.get("timeout_ms", 10_000)
+            hf = client(timeout_ms, command.get("literal", False), file, **options)
             say(await ops[command["op"]](hf, command))
         except (handfast.Aborted, handfast.Unknown) as end:
             say(outcome_of(end))
         except handfast.ProblemError as error:
             say({"error": error.code})
+        except handfast.Unreachable as error:
+            say({"error": "other", "message": repr(error), "unreachable": True})
         except Exception as error:
             code = python_history.ERRORS.get(type(error))
             say({"error": code} if code else {"error": "other", "message": repr(error)})

@@ -80,10 +80,10 @@ def http() -> Any:
 
 
 @functools.cache
-def client(timeout_ms: int, literal: bool, token: str | Path | None = None) -> Any:
+def client(timeout_ms: int, literal: bool, token: str | Path | None = None, **options: bool) -> Any:
     kind = handfast.AsyncHandfast if IS_ASYNC else handfast.Handfast
     url, token = os.environ["HANDFAST_URL"], token or os.environ["HANDFAST_TOKEN"]
-    return kind(url, token=token, timeout=timeout_ms / 1000, literal_strings=literal)
+    return kind(url, token=token, timeout=timeout_ms / 1000, literal_strings=literal, **options)
 
 
 @functools.cache

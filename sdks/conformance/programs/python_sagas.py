@@ -16,11 +16,13 @@ from python_api import (
     callback,
     client,
     done,
+    entered,
     execute,
     http,
     install,
     listen,
     sessions,
+    stop,
 )
 
 import handfast
@@ -122,6 +124,8 @@ def declare(command: Json, declared: Json) -> handfast.Saga:
     fields = {name: declared.get(name) for name in ("version", "deadline_ms", "on_exhausted")}
     if not declared.get("in_workers"):
         fields |= {"resource": "service", "prefix": command["prefix"]}
+    if "queue" in declared:
+        fields["queue"] = map_strings(declared["queue"], as_template)
     saga = handfast.Saga(declared["name"], input=Order, **fields)
     for branch in declared["branches"]:
         options = {"only_if" if name == "if" else name: value for name, value in branch.items()}
@@ -184,7 +188,33 @@ async def code_register(hf: Any, command: Json) -> Json:
 
 async def code_start(hf: Any, command: Json) -> Json:
     saga = declare(command, command["sagas"][0])
-    return {"started": (await done(hf.start_saga(saga, command["input"], command["gid"]))).gid}
+    delay = command["delay_ms"] / 1000 if "delay_ms" in command else None
+    run = await done(hf.start_saga(saga, command["input"], command["gid"], delay=delay))
+    return {"started": run.gid}
+
+
+async def code_with_commit(hf: Any, command: Json) -> Json:
+    saga, runs = declare(command, command["sagas"][0]), []
+    with contextlib.suppress(OwnError):
+        async with entered(sessions(command["database"]).begin()) as db:
+            outbox = hf.with_commit(db)
+            for request in command["requests"]:
+                gid, data = request.get("gid"), request.get("data")
+                if request["do"] == "start":
+                    runs.append(await done(outbox.start_saga(saga, request["input"], gid)))
+                elif request["do"] == "signal":
+                    await done(outbox.signal(gid, request["name"], data))
+                elif request["do"] == "cancel":
+                    await done(outbox.cancel(gid, reason=request["reason"]))
+                else:
+                    await done(outbox.deliver(request["resource"], request["type"], data, gid=gid))
+            if command.get("fail"):
+                raise OwnError
+    if "wait_ms" not in command:
+        return {"done": True}
+    await stop(command, "ended")
+    ended = await done(runs[-1].wait(command["wait_ms"] / 1000))
+    return {"outcome": "committed", "gid": ended.gid, "outputs": ended.outputs}
 
 
 async def code_run(hf: Any, command: Json) -> Json:
@@ -207,3 +237,4 @@ async def code_stop(_hf: Any, _command: Json) -> Json:
 
 
 OPS = [code_definition, code_serve, code_register, code_start, code_run, code_work, code_stop]
+OPS += [code_with_commit]

@@ -43,6 +43,19 @@ export interface CodeSaga {
   input?: Record<string, unknown>;
   branches: (wire.Branch & { function?: string; on_exhausted?: wire.OnExhausted })[];
   on_exhausted?: wire.OnExhausted;
+  queue?: { key?: string; concurrency?: number };
+}
+
+/** A request for the outbox table. */
+export interface OutboxRequest {
+  do: "start" | "signal" | "cancel" | "deliver";
+  gid: string;
+  input: Record<string, unknown>;
+  name: string;
+  data: unknown;
+  reason: string;
+  resource: string;
+  type: string;
 }
 
 /** The fields of all commands; each has only its own. */
@@ -53,6 +66,8 @@ export interface Command {
   timeout_ms?: number;
   traceparent?: string;
   literal?: boolean;
+  start_without_node?: boolean;
+  fail_fast?: boolean;
   actions?: Action[];
   cancel?: boolean;
   gid?: string;
@@ -92,6 +107,8 @@ export interface Command {
   prefix: string;
   sagas: CodeSaga[];
   hook: string;
+  delay_ms?: number;
+  requests: OutboxRequest[];
   id: string;
   command: Change;
   commands: Change[];
@@ -105,7 +122,7 @@ export interface Command {
 
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 const pools = new Map<string, Pool>();
-const sessionClients = new Map<string, Handfast>();
+const sharedClients = new Map<string, Handfast>();
 
 export async function readLine(): Promise<string> {
   const line = await lines.next();
@@ -122,22 +139,26 @@ export async function stop(command: Command, at: string): Promise<void> {
   await readLine();
 }
 
-/** Blocks with equal options share a client, so that they can use its lease. */
+/** Commands with equal options share a client if they need its lease, or its view of the node. */
 export function client(command: Command): Handfast {
-  if (command.op !== "session") return newClient(command);
+  if (command.op !== "session" && !command.fail_fast) return newClient(command);
   const { timeout_ms, traceparent, literal, token, token_file } = command;
-  const key = JSON.stringify([timeout_ms, traceparent, literal, token, token_file]);
-  const found = sessionClients.get(key) ?? newClient(command);
-  sessionClients.set(key, found);
+  const outageOptions = [command.start_without_node, command.fail_fast];
+  const key = JSON.stringify([timeout_ms, traceparent, literal, token, token_file, outageOptions]);
+  const found = sharedClients.get(key) ?? newClient(command);
+  sharedClients.set(key, found);
   return found;
 }
 
-function newClient({ timeout_ms, traceparent, literal, token, token_file }: Command): Handfast {
+function newClient(command: Command): Handfast {
+  const { timeout_ms, traceparent, literal, token, token_file } = command;
   const { HANDFAST_URL = "", HANDFAST_TOKEN } = process.env;
   return new Handfast(HANDFAST_URL, {
     ...(token_file ? { tokenFile: token_file } : { token: token ?? HANDFAST_TOKEN }),
     literalStrings: literal,
     timeoutMs: timeout_ms,
+    startWithoutNode: command.start_without_node,
+    failFast: command.fail_fast,
     trace: () => ({ traceparent }),
   });
 }

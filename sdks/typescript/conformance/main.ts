@@ -7,6 +7,7 @@ import {
   ProblemError,
   ProjectionError,
   Refusal,
+  UnreachableError,
   parseJson,
 } from "handfast";
 
@@ -32,7 +33,8 @@ function failure(error: unknown): object {
     error instanceof ProblemError ||
     error instanceof DeciderError ||
     error instanceof ProjectionError;
-  return hasCode ? { error: error.code } : { error: "other", message: String(error) };
+  if (hasCode) return { error: error.code };
+  return { error: "other", message: String(error), unreachable: error instanceof UnreachableError };
 }
 
 for (;;) {

@@ -12,18 +12,29 @@ import {
   type Pool,
   Refusal,
   RetryLater,
+  type RunHandle,
   type SagaCall,
   type Worker,
   barrier,
+  localTransaction,
   parseJson,
   saga as workerSaga,
   stringifyJson,
+  template,
 } from "handfast";
 import { steps } from "handfast/express";
 import pg from "pg";
 import { z } from "zod";
 
-import { type CodeSaga, type Command, endSession, failure, poolOf, runAll } from "./command.js";
+import {
+  type CodeSaga,
+  type Command,
+  endSession,
+  failure,
+  poolOf,
+  runAll,
+  stop,
+} from "./command.js";
 import { outcomeOf } from "./outcomes.js";
 
 const Order = z.object({
@@ -85,11 +96,13 @@ function declare(hf: Handfast, command: Command) {
     in_workers,
     input,
     on_exhausted,
+    queue,
     ...settings
   }: CodeSaga): AnySaga => {
     const typed = {
       ...settings,
       onExhausted: on_exhausted,
+      queue: queue?.key ? { ...queue, key: template(queue.key) } : queue,
       input: (input ?? Order) as typeof Order,
     };
     const saga = in_workers
@@ -140,8 +153,30 @@ export function code_register(hf: Handfast, command: Command): Promise<object> {
 }
 
 export async function code_start(hf: Handfast, command: Command): Promise<object> {
-  const { gid, input } = command;
-  return { started: (await hf.startSaga(declare(hf, command).first, { gid, input })).gid };
+  const { gid, input, delay_ms } = command;
+  const run = await hf.startSaga(declare(hf, command).first, { gid, input, delay_ms });
+  return { started: run.gid };
+}
+
+export async function code_with_commit(hf: Handfast, command: Command): Promise<object> {
+  const { pool, first } = declare(hf, command);
+  const ownError = failure();
+  let run: RunHandle<unknown> | undefined;
+  await localTransaction(pool, async (db) => {
+    const outbox = hf.withCommit(db);
+    for (const { do: kind, gid, input, name, data, reason, resource, type } of command.requests) {
+      if (kind === "start") run = await outbox.startSaga(first, { gid, input });
+      else if (kind === "signal") await outbox.signal(gid, name, data);
+      else if (kind === "cancel") await outbox.cancel(gid, reason);
+      else await outbox.deliver(resource, { gid, message: { type, data } });
+    }
+    if (command.fail) throw ownError;
+  }).catch((error: unknown) => {
+    if (error !== ownError) throw error;
+  });
+  if (!run || command.wait_ms === undefined) return { done: true };
+  await stop(command, "ended");
+  return outcomeOf(hf, run.result({ timeoutMs: command.wait_ms }));
 }
 
 export function code_run(hf: Handfast, command: Command): Promise<object> {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -21,6 +22,7 @@ type database interface {
 	Install(context.Context) error
 	join(ctx context.Context, tx *handfast.Tx, resource string) (session, error)
 	outbox(context.Context, *handfast.Client, handfast.Request, block) (handfast.Result, error)
+	inTransaction(ctx context.Context, work func(tx any) error) error
 	fenced(context.Context, handfast.Fence, []string) error
 	catchUp(context.Context, *handfast.Client, handfast.ReadModelConfig, applyEvent) error
 	readSnapshot(context.Context, *handfast.Snapshot, join) ([]int64, error)
@@ -51,6 +53,7 @@ type typedDatabase[T any] struct {
 	*handfast.Database[T]
 	sessionOf  func(T) session
 	execOnPool func(ctx context.Context, statement string) error
+	begin      func(context.Context) (T, error)
 }
 
 func (d typedDatabase[T]) exec(ctx context.Context, statement string) error {
@@ -71,6 +74,18 @@ func (d typedDatabase[T]) outbox(
 	return d.Outbox(ctx, client, request, func(ctx context.Context, db T, tx *handfast.Tx) error {
 		return work(ctx, d.sessionOf(db), tx)
 	})
+}
+
+// inTransaction uses only the driver, as an application without any block does.
+func (d typedDatabase[T]) inTransaction(ctx context.Context, work func(tx any) error) error {
+	tx, err := d.begin(ctx)
+	if err != nil {
+		return err
+	}
+	if err := work(tx); err != nil {
+		return cmp.Or(d.sessionOf(tx).rollback(ctx), err)
+	}
+	return d.sessionOf(tx).commit(ctx)
 }
 
 func (d typedDatabase[T]) fenced(ctx context.Context, fence handfast.Fence, sql []string) error {
@@ -115,6 +130,7 @@ func open(address string) database {
 			}
 		},
 		execOnPool: execOn(pool.Exec),
+		begin:      pool.Begin,
 	}
 }
 
@@ -136,6 +152,7 @@ func openMySQL(address string) database {
 			}
 		},
 		execOnPool: execOn(pool.ExecContext),
+		begin:      func(ctx context.Context) (*sql.Tx, error) { return pool.BeginTx(ctx, nil) },
 	}
 }
 

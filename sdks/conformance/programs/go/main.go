@@ -30,6 +30,7 @@ type command struct {
 	Branches    []object
 	Actions     []action
 	Sagas       []codeSaga
+	Requests    []outboxRequest
 	Input, Data any
 	Ask         struct{ Resource, Call string }
 	Attempts    int
@@ -43,10 +44,13 @@ type command struct {
 	Count, Until  int
 	FailOnce      bool `json:"fail_once"`
 
-	TokenFile string `json:"token_file"`
+	TokenFile        string `json:"token_file"`
+	StartWithoutNode bool   `json:"start_without_node"`
+	FailFast         bool   `json:"fail_fast"`
 
 	Timeout  *int64 `json:"timeout_ms"`
 	Deadline int64  `json:"deadline_ms"`
+	Delay    int64  `json:"delay_ms"`
 	TTL      int64  `json:"ttl_ms"`
 	Wait     int64  `json:"wait_ms"`
 }
@@ -59,30 +63,31 @@ var (
 )
 
 var operations = map[string]func(*command, context.Context, *handfast.Client) (any, error){
-	"submit":          (*command).submit,
-	"snapshot":        (*command).snapshot,
-	"saga":            (*command).saga,
-	"start":           (*command).start,
-	"wait":            (*command).wait,
-	"signal":          (*command).signal,
-	"cancel":          (*command).cancel,
-	"cancel_run":      (*command).cancelRun,
-	"session":         (*command).session,
-	"outbox":          (*command).outbox,
-	"lock":            (*command).lock,
-	"append":          (*command).append,
-	"follow":          (*command).follow,
-	"consume":         (*command).consume,
-	"project":         (*command).project,
-	"cut":             (*command).cut,
-	"serve":           (*command).serve,
-	"code_definition": (*command).codeDefinition,
-	"code_serve":      (*command).codeServe,
-	"code_register":   (*command).codeRegister,
-	"code_start":      (*command).codeStart,
-	"code_run":        (*command).codeRun,
-	"code_work":       (*command).codeWork,
-	"code_stop":       (*command).codeStop,
+	"submit":           (*command).submit,
+	"snapshot":         (*command).snapshot,
+	"saga":             (*command).saga,
+	"start":            (*command).start,
+	"wait":             (*command).wait,
+	"signal":           (*command).signal,
+	"cancel":           (*command).cancel,
+	"cancel_run":       (*command).cancelRun,
+	"session":          (*command).session,
+	"outbox":           (*command).outbox,
+	"lock":             (*command).lock,
+	"append":           (*command).append,
+	"follow":           (*command).follow,
+	"consume":          (*command).consume,
+	"project":          (*command).project,
+	"cut":              (*command).cut,
+	"serve":            (*command).serve,
+	"code_definition":  (*command).codeDefinition,
+	"code_serve":       (*command).codeServe,
+	"code_register":    (*command).codeRegister,
+	"code_start":       (*command).codeStart,
+	"code_with_commit": (*command).codeWithCommit,
+	"code_run":         (*command).codeRun,
+	"code_work":        (*command).codeWork,
+	"code_stop":        (*command).codeStop,
 }
 
 func main() {
@@ -111,6 +116,7 @@ func (c *command) run() (any, error) {
 // client keeps the clients that use the common connections, and so their leases.
 func (c *command) client(transport http.RoundTripper) *handfast.Client {
 	config := handfast.Config{URL: os.Getenv("HANDFAST_URL"), Transport: transport}
+	config.StartWithoutNode, config.FailFast = c.StartWithoutNode, c.FailFast
 	if config.TokenFile = c.TokenFile; c.TokenFile == "" {
 		config.Token = cmp.Or(c.Token, os.Getenv("HANDFAST_TOKEN"))
 	}
@@ -141,7 +147,8 @@ func failure(err error) object {
 	if problem, ok := errors.AsType[*handfast.ProblemError](err); ok {
 		return object{"error": problem.Code}
 	}
-	return object{"error": "other", "message": err.Error()}
+	isUnreachable := errors.Is(err, handfast.ErrUnreachable)
+	return object{"error": "other", "message": err.Error(), "unreachable": isUnreachable}
 }
 
 func readLine() []byte {

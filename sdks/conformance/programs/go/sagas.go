@@ -21,6 +21,7 @@ type codeSaga struct {
 	Input       any
 	InWorkers   bool   `json:"in_workers"`
 	OnExhausted string `json:"on_exhausted"`
+	Queue       handfast.QueueOptions
 }
 
 var worker *handfast.Worker
@@ -59,7 +60,7 @@ type hookedFunction struct {
 func (c *command) config(saga codeSaga) handfast.SagaConfig {
 	config := handfast.SagaConfig{
 		Name: saga.Name, Version: saga.Version, Deadline: ms(saga.Deadline),
-		InputSchema: saga.Input, OnExhausted: saga.OnExhausted,
+		InputSchema: saga.Input, OnExhausted: saga.OnExhausted, Queue: saga.Queue,
 	}
 	if !saga.InWorkers {
 		config.Resource, config.Prefix = "service", c.Prefix
@@ -280,7 +281,8 @@ func (c *command) codeRegister(ctx context.Context, hf *handfast.Client) (any, e
 
 func (c *command) codeStart(ctx context.Context, hf *handfast.Client) (any, error) {
 	// The type `order` could not hold an input that does not fit.
-	gid, err := handfast.NewSaga[any](c.config(c.Sagas[0])).Start(ctx, hf, c.GID, c.Input)
+	saga := handfast.NewSaga[any](c.config(c.Sagas[0])).WithDelay(ms(c.Delay))
+	gid, err := saga.Start(ctx, hf, c.GID, c.Input)
 	return object{"started": gid}, err
 }
 

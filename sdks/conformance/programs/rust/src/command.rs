@@ -9,7 +9,7 @@ use handfast_client::wire::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::{Result, actions::Action, http, sagas::SagaFields};
+use crate::{Result, actions::Action, http, sagas::SagaFields, with_commit::OutboxRequest};
 
 /// The fields of all commands, and of the body of `POST /joined`; each has some of them.
 #[derive(Default, Deserialize)]
@@ -18,6 +18,8 @@ pub struct Command {
     pub op: String,
     stops: Vec<String>,
     pub timeout_ms: Option<u64>,
+    pub start_without_node: bool,
+    pub fail_fast: bool,
     pub traceparent: Option<String>,
     pub gid: Option<String>,
     pub name: String,
@@ -60,6 +62,8 @@ pub struct Command {
     pub correlationid: String,
     pub sagas: Vec<SagaFields>,
     pub hook: String,
+    pub delay_ms: Option<u64>,
+    pub requests: Vec<OutboxRequest>,
     pub concurrency: Option<usize>,
 }
 

@@ -12,6 +12,7 @@ mod isolation;
 mod sagas;
 mod service;
 mod transactions;
+mod with_commit;
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -36,17 +37,26 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Each timeout has a client of its own, with its own leases.
+/// Commands with equal options share a client, with its leases and its view of the node.
+#[derive(PartialEq, Eq, Hash)]
+struct ClientOptions {
+    timeout_ms: Option<u64>,
+    start_without_node: bool,
+    fail_fast: bool,
+}
+
 async fn run(
-    clients: &mut HashMap<Option<u64>, Handfast>,
+    clients: &mut HashMap<ClientOptions, Handfast>,
     pools: &Pools,
     line: &str,
 ) -> Result<String> {
     let command: Command = serde_json::from_str(line)?;
-    let mut hf = match clients.entry(command.timeout_ms) {
+    let Command { timeout_ms, start_without_node, fail_fast, .. } = command;
+    let mut hf = match clients.entry(ClientOptions { timeout_ms, start_without_node, fail_fast }) {
         Entry::Occupied(known) => known.get().clone(),
         Entry::Vacant(new) => {
             let hf = Handfast::builder(&env::var("HANDFAST_URL")?);
+            let hf = hf.start_without_node(start_without_node).fail_fast(fail_fast);
             new.insert(hf.token(env::var("HANDFAST_TOKEN")?).build()?).clone()
         }
     };
@@ -83,8 +93,12 @@ async fn run(
 }
 
 fn told(error: &Failure) -> String {
+    let unreachable = matches!(error.downcast_ref(), Some(Error::Unreachable { .. }));
     match error.downcast_ref::<Error>().and_then(Error::problem) {
         Some(problem) => json!({ "error": problem.code }).to_string(),
-        None => json!({ "error": "other", "message": error.to_string() }).to_string(),
+        None => {
+            let message = error.to_string();
+            json!({ "error": "other", "message": message, "unreachable": unreachable }).to_string()
+        }
     }
 }

@@ -19,6 +19,7 @@ use crate::{
     database::{Pools, either},
     http,
     transactions::told,
+    with_commit,
 };
 
 static WORKER: Mutex<Option<Worker>> = Mutex::new(None);
@@ -30,7 +31,14 @@ pub struct SagaFields {
     deadline_ms: u64,
     input: Value,
     on_exhausted: Option<OnExhausted>,
+    queue: Option<QueueFields>,
     branches: Vec<Value>,
+}
+
+#[derive(Deserialize)]
+struct QueueFields {
+    key: Option<String>,
+    concurrency: Option<u32>,
 }
 
 #[derive(Deserialize)]
@@ -52,7 +60,7 @@ struct FunctionFields {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Order {
+pub struct Order {
     note: String,
     count: i64,
     price: String,
@@ -85,9 +93,15 @@ struct HookResponse {
 
 pub async fn run(hf: &Handfast, pools: &Pools, command: &Command) -> Result<String> {
     let sagas = command.sagas.iter().map(|fields| declare(fields, pools, command));
-    let sagas = sagas.collect::<Result<Vec<_>>>()?;
+    let mut sagas = sagas.collect::<Result<Vec<_>>>()?;
+    if let Some(ms) = command.delay_ms {
+        sagas[0] = sagas[0].with_delay(Duration::from_millis(ms));
+    }
     let (gid, input) = (command.gid.as_deref(), command.input.clone().unwrap_or_default());
     let result = match command.op.as_str() {
+        "code_definition" if command.sagas[0].queue.is_some() => {
+            json!({ "definition": sagas[0].full_definition()? })
+        }
         "code_definition" => json!({ "definition": sagas[0].definition()? }),
         "code_start" => match sagas[0].start(hf, gid, &Order::deserialize(input)?).await? {
             Outcome::Unknown(run) if run.is_running() => json!({ "started": run.gid }),
@@ -99,6 +113,7 @@ pub async fn run(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Stri
             }
             other => return told(&other),
         },
+        "code_with_commit" => return with_commit::run(hf, pools, command, &sagas[0]).await,
         "code_work" => {
             let worker = sagas.iter().fold(hf.worker(), |worker, saga| worker.saga(saga));
             let worker = worker.concurrency(command.concurrency.unwrap_or(64)).start().await?;
@@ -121,6 +136,14 @@ fn declare(fields: &SagaFields, pools: &Pools, command: &Command) -> Result<Saga
         .input_schema(fields.input.clone());
     if let Some(what) = fields.on_exhausted {
         saga = saga.on_exhausted(what);
+    }
+    if let Some(queue) = &fields.queue {
+        if let Some(key) = &queue.key {
+            saga = saga.queue_key(key);
+        }
+        if let Some(runs) = queue.concurrency {
+            saga = saga.queue_concurrency(runs);
+        }
     }
     for branch in &fields.branches {
         if branch.get("function").is_none() {

@@ -46,10 +46,16 @@ final class CodeSagas {
   static Object start(Command command) {
     JsonObject fields = command.fields();
     JsonObject saga = fields.objects("sagas").get(0);
+    Map<String, Object> input = fields.object("input").map();
     // The record could not hold an input that does not fit.
     String gid =
         HookedSaga.begin(command, saga, Map.class)
-            .start(command.client(), fields.text("gid"), fields.object("input").map());
+            .start(
+                command.client(),
+                fields.text("gid"),
+                input,
+                Map.of(),
+                command.duration("delay_ms"));
     return Map.of("started", gid);
   }
 

@@ -9,17 +9,18 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.stream.Stream;
 import javax.sql.DataSource;
 
 /** One line of the input. */
 record Command(JsonObject fields) {
+  private static final List<String> CLIENT_OPTIONS =
+      List.of(
+          "token", "token_file", "timeout_ms", "traceparent", "start_without_node", "fail_fast");
   // Commands with the same settings share a client, as an application does.
   private static final Map<List<Object>, Handfast> CLIENTS = new HashMap<>();
 
   Handfast client() {
-    List<Object> settings =
-        Stream.of("token", "token_file", "timeout_ms", "traceparent").map(fields::get).toList();
+    List<Object> settings = CLIENT_OPTIONS.stream().map(fields::get).toList();
     return CLIENTS.computeIfAbsent(settings, unused -> builder().build());
   }
 
@@ -30,6 +31,8 @@ record Command(JsonObject fields) {
     if (fields.get("token_file") instanceof String file) {
       builder.tokenFile(Path.of(file));
     }
+    builder.startWithoutNode(fields.flag("start_without_node"));
+    builder.failFast(fields.flag("fail_fast"));
     builder.trace(() -> Map.of("traceparent", fields.text("traceparent")));
     return fields.get("timeout_ms") == null ? builder : builder.timeout(duration("timeout_ms"));
   }

@@ -3,6 +3,7 @@ package dev.handfast.conformance;
 import dev.handfast.Branch;
 import dev.handfast.OnExhausted;
 import dev.handfast.StepLimit;
+import dev.handfast.Template;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.saga.Output;
@@ -51,6 +52,7 @@ final class HookedSaga {
       saga.inputSchema(Json.write(fields.get("input")));
     }
     onExhaustedIn(fields).ifPresent(saga::onExhausted);
+    Optional.ofNullable(fields.object("queue")).ifPresent(this::setQueue);
     this.command = command;
     // A pool connects only when it is used.
     boolean hasDatabase = command.fields().get("database") != null;
@@ -76,6 +78,17 @@ final class HookedSaga {
       }
     }
     return declared.saga;
+  }
+
+  private void setQueue(JsonObject queue) {
+    int concurrency = (int) queue.number("concurrency");
+    if (queue.get("key") == null) {
+      saga.queue(concurrency);
+    } else if (concurrency == 0) {
+      saga.queue(Template.of(queue.text("key")));
+    } else {
+      saga.queue(Template.of(queue.text("key")), concurrency);
+    }
   }
 
   private static Optional<OnExhausted> onExhaustedIn(JsonObject fields) {

@@ -3,6 +3,7 @@ package dev.handfast.conformance;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.handfast.ProblemException;
+import dev.handfast.UnreachableException;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import java.io.BufferedReader;
@@ -50,6 +51,8 @@ public final class Main {
       };
     } catch (ProblemException e) {
       return Map.of("error", e.code());
+    } catch (UnreachableException e) {
+      return Map.of("error", "other", "message", e.toString(), "unreachable", true);
     } catch (Exception e) {
       return Map.of("error", "other", "message", e.toString());
     }

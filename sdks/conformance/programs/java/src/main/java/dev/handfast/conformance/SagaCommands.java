@@ -35,6 +35,7 @@ final class SagaCommands {
       case "code_serve" -> CodeSagas.serve(command);
       case "code_register" -> CodeSagas.register(command);
       case "code_start" -> CodeSagas.start(command);
+      case "code_with_commit" -> WithCommitCommand.run(command);
       case "code_run" -> CodeSagas.run(command);
       case "code_work" -> CodeSagas.work(command);
       case "code_stop" -> CodeSagas.stop();
