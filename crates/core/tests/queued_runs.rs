@@ -1,4 +1,4 @@
-//! Runs that are recorded before they have their locks.
+//! Runs that are recorded before they have their slots and locks.
 
 use handfast_core::{
     machine::Machine,
@@ -15,7 +15,7 @@ const START: &str = "begin r1 queued A:step@x B:deliver@y B=on-abort deadline";
 
 #[test]
 fn traces_are_as_written() {
-    check_traces("queued_runs", 10);
+    check_traces("queued_runs", 15);
 }
 
 #[test]

@@ -148,6 +148,8 @@ pub fn input(line: &str) -> Input {
                 if applied.is_empty() { AckWhen::Decided } else { AckWhen::PreparedApplied };
             command(who, Command::CommitWith(commit.into()), "it is ready")
         }
+        ["await", who] => Input::Await { request: request(who), ack: AckWhen::Decided },
+        ["await", who, "applied"] => Input::Await { request: request(who), ack: AckWhen::Applied },
         ["abort-asked", who] => command(who, Command::Abort, "changed my mind"),
         words => operated(words).unwrap_or_else(|| panic!("no such input: {line}")),
     }
@@ -213,7 +215,7 @@ fn named(words: &[&str]) -> Option<String> {
 /// `begin r1 A@checking B@savings [sql] [hold] [in-order] [applied] [one-phase] [run 1.2]
 /// [as other]`, and `[paxos | three-phase]
 /// [F=0]` for a protocol; see [`spec`] for branches of a plan, which may be `[open] [deadline]
-/// [ask] [pauses] [releases] [queued]`.
+/// [ask] [pauses] [releases] [queued] [lockless] [keyed]`.
 fn begin(request: RequestId, words: &[&str]) -> Input {
     let has = |word: &str| words.contains(&word);
     let after = |word: &str| words.windows(2).find(|pair| pair[0] == word).map(|pair| pair[1]);
@@ -227,8 +229,13 @@ fn begin(request: RequestId, words: &[&str]) -> Input {
     let pausing_steps = steps.filter(|_| has("pauses")).map(|(at, _)| at).collect();
     let deadline_ms = has("deadline").then_some(60_000);
     let queue = has("queued").then(|| {
-        let locks = vec!["seat".into()];
-        QueueTerms { place: 1, since_ms: 0, locks, deadline_after_ms: deadline_ms }.into()
+        Box::new(QueueTerms {
+            place: 1,
+            since_ms: 0,
+            locks: if has("lockless") { Vec::new() } else { vec!["seat".into()] },
+            deadline_after_ms: deadline_ms,
+            not_before_ms: None,
+        })
     });
     Input::Begin(Begin {
         request,
@@ -253,6 +260,7 @@ fn begin(request: RequestId, words: &[&str]) -> Input {
             releases_locks_early: has("releases"),
             saga: has("saga").then(|| "order@1".into()),
             queue,
+            queue_key: has("keyed").then(|| "tenant".into()),
             ..Terms::default()
         }),
     })

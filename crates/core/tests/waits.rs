@@ -151,6 +151,7 @@ pub fn input(line: &str) -> Input {
         [branch, "raises", rest @ ..] => failed(branch, rest, now_ms),
         ["leave", "queue"] => Input::LeaveQueue { run, now_ms },
         ["leave", "queue", id] => Input::LeaveQueue { run: transaction::run(id), now_ms },
+        ["has", "slot"] => Input::HasSlot { now_ms },
         ["save", "failures"] => Input::SaveFailures,
         ["restart", who, gid] => {
             let next = NextTry { gid: (*gid).into(), version: 1, at_ms: now_ms };
