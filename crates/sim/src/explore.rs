@@ -7,6 +7,7 @@
 //! visits one state of each group, and a counterexample is translated back to steps that can
 //! happen.
 
+mod sampling;
 mod settling;
 
 use std::{
@@ -18,6 +19,7 @@ use std::{
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
 
+pub use self::sampling::sample;
 use self::settling::Edges;
 
 /// What can be searched: states, what can happen in them, and what must hold.

@@ -18,6 +18,8 @@ pub enum Plan {
     Steps,
     /// A wait for a signal, and then a step.
     Wait,
+    /// Only a branch that prepares. The records of its end are lazy.
+    Branch,
     /// A branch that prepares, and a delivery.
     Prepared,
     /// The first step is the point of no return.
@@ -48,6 +50,7 @@ impl Plan {
                 let wait = Rules { wait: true, signal: Some(SIGNAL.into()), ..Rules::default() };
                 vec![(Planned::wait(), wait), second(step)]
             }
+            Self::Branch => vec![plain(Work::Keys(Vec::new()).into())],
             Self::Prepared => vec![plain(Work::Keys(Vec::new()).into()), plain(delivery)],
             Self::Pivot => vec![
                 (last_step.clone(), Rules { no_return: true, ..Rules::default() }),
@@ -62,7 +65,10 @@ impl Plan {
 
     pub fn begin(self, place: u64) -> Begin {
         let locks = vec!["seat".into()];
-        let queue = Some(QueueTerms { place, since_ms: 0, locks, deadline_after_ms: None }.into());
+        let queue = Some(
+            QueueTerms { place, since_ms: 0, locks, deadline_after_ms: None, not_before_ms: None }
+                .into(),
+        );
         let mut terms = Terms { saga: Some("order@1".into()), queue, ..Terms::default() };
         let mut branches = Vec::new();
         for (at, (planned, rules)) in (0..).zip(self.branches()) {

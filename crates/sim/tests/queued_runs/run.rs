@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use handfast_core::{
     id::RequestId,
-    machine::{Machine, Output},
+    machine::{Machine, Output, Summary},
     plan::Verb,
     rules::Verdict,
     transaction::{
@@ -49,9 +49,13 @@ impl Run {
         self.behind.as_ref().unwrap_or(&self.saved).known.as_ref().unwrap()
     }
 
+    pub fn summary(&self) -> Summary {
+        self.saved.summary()
+    }
+
     /// Whether the log's index lists it as queued.
     pub fn is_listed_as_queued(&self) -> bool {
-        self.saved.summary().state == Known::QUEUED
+        self.summary().state == Known::QUEUED
     }
 
     pub fn input(&mut self, input: Input) {
