@@ -18,6 +18,7 @@ mod key;
 mod lock;
 mod loss;
 pub mod notes;
+mod outbox;
 mod projection;
 #[cfg(feature = "demos")]
 mod proof;
@@ -57,6 +58,7 @@ pub use self::{
     key::{Key, KeyCommand, OneKey},
     lock::{Guarded, Lock, LockCommand, RunLocked},
     loss::{Loss, LossCommand},
+    outbox::{Outbox, OutboxCommand, OutboxDatabase},
     projection::{Projection, ProjectionCommand},
     proxy::Proxy,
     saga::{Saga, SagaCommand, TestSaga},
@@ -174,6 +176,8 @@ pub enum Command {
     /// Compare the behaviour and cost of commit protocols in virtual time.
     #[cfg(feature = "demos")]
     Lab(Lab),
+    /// Create the table through which an application starts sagas with its own commits.
+    Outbox(Outbox),
     /// Create and prune the table that protects a service from repeated and late calls.
     Barrier(Barrier),
     /// Print a script that completes commands and flags in a shell.

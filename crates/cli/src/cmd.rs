@@ -23,6 +23,7 @@ pub mod key;
 pub mod lab;
 pub mod lock;
 pub mod loss;
+pub mod outbox;
 pub mod projection;
 pub mod proxy;
 mod queues;

@@ -27,9 +27,13 @@ pub mod transaction;
 
 pub mod gate;
 pub mod id;
+#[doc(hidden)]
+pub mod key_line;
 pub mod labels;
 pub mod lease;
 pub mod limits;
+#[doc(hidden)]
+pub mod outbox;
 pub mod plan;
 pub mod retry;
 pub mod rules;

@@ -142,15 +142,21 @@ pub struct Terms {
     /// Whether a subscription or a flow has begun the run.
     #[serde(default, skip_serializing_if = "is_false")]
     pub has_starter: bool,
-    /// Present if the run is recorded before it has its locks.
+    /// Present if the run is recorded before it may begin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<Box<QueueTerms>>,
+    /// The run's key, if its saga has a `queue`; empty if that has no `key`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue_key: Option<Box<str>>,
+    /// Whether a row of an outbox table has begun the transaction.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub is_from_outbox: bool,
 }
 
 /// What a queued run waits for, and its place among the others.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct QueueTerms {
-    /// Of the runs that need the same locks, the one with the lowest place begins first.
+    /// Of the runs with the same locks or key, the one with the lowest place begins first.
     pub place: u64,
     /// When it was started, in ms since 1970.
     pub since_ms: u64,
@@ -159,6 +165,9 @@ pub struct QueueTerms {
     /// The time from its leaving the queue to its deadline, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline_after_ms: Option<u64>,
+    /// When its delay ends, in ms since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_before_ms: Option<u64>,
 }
 
 /// The aborted run that an operator has restarted.

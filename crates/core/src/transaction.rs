@@ -198,6 +198,8 @@ impl Transition<'_> {
             // Requests of callers and operators.
             Input::Begin(begin) => self.on_begin(begin),
             Input::LeaveQueue { run, now_ms } => self.on_leave_queue(run, now_ms),
+            Input::HasSlot { now_ms } => self.on_has_slot(now_ms),
+            Input::Await { request, ack } => self.on_await(request, ack),
             Input::Leased(decision) => self.on_leased_decision(*decision),
             Input::Add { request, branch } => self.on_add_branch(request, branch, None),
             Input::AddWith { request, branch, rules } => {

@@ -205,6 +205,7 @@ pub(crate) fn refuse(execution: &Execution, refused: Vec<Refused<Transaction>>) 
             Input::Command { request, .. }
             | Input::Add { request, .. }
             | Input::AddWith { request, .. }
+            | Input::Await { request, .. }
             | Input::Inquired { request, .. } => request,
             Input::Voted { .. }
             | Input::Acked { .. }
@@ -220,6 +221,7 @@ pub(crate) fn refuse(execution: &Execution, refused: Vec<Refused<Transaction>>) 
             | Input::Failed { .. }
             | Input::SaveFailures
             | Input::LeaveQueue { .. }
+            | Input::HasSlot { .. }
             | Input::Seen { .. }
             | Input::Fired(_)
             | Input::Received { .. } => continue,

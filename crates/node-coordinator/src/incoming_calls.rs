@@ -7,6 +7,7 @@ use std::future::ready;
 
 use handfast_node_base::{
     platform::cluster::node_calls::{Call as _, Members, no_such_call, serve},
+    platform::cluster::scatter_gather::part,
     problem::Problem,
 };
 use handfast_node_features::events::{AskEvents, ChangeEvents};
@@ -18,8 +19,8 @@ use super::{
     },
     execution::{BorrowSlots, PeerMessages, WakeLanes},
     isolation::{
-        AskLocks, CutStep, FindLockHolder, FirstInLine, GiveWay, KeepLocks, NextPlace, PollLocks,
-        ReportWaits,
+        AskLocks, CountRunsAhead, CutStep, FindLockHolder, FindSlotHolder, FirstInLine, GiveWay,
+        KeepLocks, NextPlace, PollLocks, ReportWaits,
     },
     leases::{AskLease, CheckLeased, RecordLeased},
     recovery::{Differences, EndedBranches, Inquire, ListOpenRuns, ListResources, ServerChanged},
@@ -64,6 +65,12 @@ impl Transactions {
         match name {
             CutStep::NAME => serve(body, |it| isolation.take_cut_step(it)).await,
             FirstInLine::NAME => serve(body, |it: FirstInLine| it.at(isolation, members)).await,
+            CountRunsAhead::NAME => {
+                serve(body, |it: CountRunsAhead| it.at(isolation, members)).await
+            }
+            FindSlotHolder::NAME => {
+                serve(body, |it: FindSlotHolder| part(members, ready(Ok(it.at(isolation))))).await
+            }
             PollLocks::NAME => serve(body, |it| isolation.list_locks(it)).await,
             GiveWay::NAME => serve(body, |it: GiveWay| it.at(isolation)).await,
             RecordLeased::NAME => serve(body, |it| isolation.leases().record_here(it)).await,

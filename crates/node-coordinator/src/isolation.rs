@@ -5,7 +5,7 @@
 //! `admission` queues transactions that want the same rows or connections, and `deadlocks` and
 //! `sessions` break cycles of waits. `gates` and `cuts` give consistent snapshots, `serial` has the
 //! per-database locks of serializable transactions, and `locking` has the named locks that a
-//! request asks for. `run_queues` has the recorded runs that wait for such locks. The parts `api`
+//! request asks for. `run_queues` has the recorded runs that may not begin yet. The parts `api`
 //! and `execution` call all of them through [`Isolation`].
 
 mod admission;
@@ -36,7 +36,9 @@ pub(crate) use self::{
     deadlocks::shares::{GiveWay, ReportWaits},
     gates::WriteWaitingForCut,
     locking::{LocksAtOwner, NamedLocks, RunningSteps},
-    run_queues::{FindLockHolder, FirstInLine, NextPlace},
+    run_queues::{
+        CountRunsAhead, FindLockHolder, FindSlotHolder, FirstInLine, NextPlace, QueueWatch,
+    },
     serial::{
         PrepareWait, SharedLock,
         table::across::{AskLocks, KeepLocks, PollLocks, keep_polling, use_owners_table},
@@ -69,7 +71,7 @@ pub(crate) struct Isolation {
     serial: DatabaseLocks,
     /// The locks that requests ask for by name.
     locks: NamedLocks,
-    /// The runs that wait for those.
+    /// The runs that wait for those, for a slot of their key, or for the end of a delay.
     run_queues: RunQueues,
     steps: Arc<RunningSteps>,
 }
@@ -95,8 +97,8 @@ impl Isolation {
             unapplied: UnappliedCommits::default(),
             cuts: Cuts::new(other_nodes.cloned()),
             serial: DatabaseLocks::new(),
+            run_queues: RunQueues::new(matches!(locks, NamedLocks::AtOwner(_))),
             locks,
-            run_queues: RunQueues::default(),
             steps,
         }
     }

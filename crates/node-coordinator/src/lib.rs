@@ -47,7 +47,7 @@ pub use self::{
         functions::{quote_without_stack, runs_function},
         known_from, messages_of, next_try, other_values, reply_input, require_marks,
         start_deliveries, unfilled, verdict,
-        view::{abort_reason, reason_in_brief, value as param_value},
+        view::{abort_reason, finding, reason_in_brief, value as param_value},
     },
     resources::saga_starter::SagaStarter,
     role::holder_response::{HolderResponse, encode_response},

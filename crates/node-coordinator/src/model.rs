@@ -38,6 +38,7 @@ pub use self::{
 };
 pub(crate) use self::{
     attempts::{Attempt, Attempts},
+    call_rules::KeyHash,
     conditions::is_over_before_turn,
     decider::Decider,
     marked_calls::needs_mark,

@@ -221,7 +221,8 @@ impl Role {
     }
 
     /// Brings each item to the holder of its gid, and returns the responses of the holders.
-    pub(crate) async fn call_holders<T: Clone, C: Call, F, E>(
+    #[doc(hidden)]
+    pub async fn call_holders<T: Clone, C: Call, F, E>(
         &self,
         (items, gid): (Vec<T>, fn(&T) -> &str),
         call: impl Fn(Vec<T>) -> C,

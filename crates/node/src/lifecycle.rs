@@ -24,7 +24,7 @@ use handfast_node_features::{
 use handfast_storage::Storage;
 use tokio::{sync::watch, task::spawn_blocking};
 
-use crate::choreography::{flows::Flows, subscriptions::Subscriptions};
+use crate::choreography::{flows::Flows, outboxes::Outboxes, subscriptions::Subscriptions};
 
 type OnFailure = Box<dyn FnOnce(LogError) + Send>;
 
@@ -52,6 +52,7 @@ pub(crate) struct Opened {
     pub(crate) events: Option<Events>,
     pub(crate) groups: Option<Groups>,
     pub(crate) subscriptions: Option<Subscriptions>,
+    pub(crate) outboxes: Option<Outboxes>,
     pub(crate) flows: Option<Flows>,
 }
 
@@ -192,14 +193,26 @@ impl Drop for Ending {
 
 impl Opened {
     fn new(context: Context) -> Self {
-        let (coordinator, locks, keys, events, groups, subscriptions, flows) = Default::default();
-        Self { context, coordinator, locks, keys, events, groups, subscriptions, flows }
+        let (coordinator, locks, keys, events, groups, subscriptions, outboxes, flows) =
+            Default::default();
+        Self { context, coordinator, locks, keys, events, groups, subscriptions, outboxes, flows }
     }
 
     async fn close(self, grace: Duration) {
-        let Self { context, coordinator, locks, keys, events, groups, subscriptions, flows } = self;
+        let Self {
+            context,
+            coordinator,
+            locks,
+            keys,
+            events,
+            groups,
+            subscriptions,
+            outboxes,
+            flows,
+        } = self;
         flows.iter().for_each(Flows::end_followers);
         subscriptions.iter().for_each(Subscriptions::stop);
+        outboxes.iter().for_each(Outboxes::stop);
         if let Some(events) = &events {
             // They never end by themselves.
             events.end_followers();

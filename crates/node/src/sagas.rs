@@ -8,6 +8,7 @@ mod failing_steps;
 #[doc(hidden)]
 pub mod lint;
 mod messages;
+pub(crate) mod outbox;
 mod pending_starts;
 mod released;
 mod replace;
@@ -117,6 +118,9 @@ impl Definitions {
         let mut steps = definition.defaults.iter().flat_map(|defaults| defaults.steps.values());
         if steps.any(|options| options.limit.is_some()) {
             self.check_shares_obey_rules().await?;
+        }
+        if definition.queue.is_some() {
+            self.transactions.coordinator().api().check_may_queue()?;
         }
         let this = self.clone();
         let kept = self.aside(move || this.keep(definition), "whether it is kept is not known");

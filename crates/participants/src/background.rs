@@ -99,3 +99,14 @@ impl TaskGroup {
         self.tracker.wait().await;
     }
 }
+
+/// Waits for an answer, but no longer than so.
+pub(crate) async fn within<T>(
+    limit: Duration,
+    answer: impl Future<Output = Result<T, String>>,
+) -> Result<T, crate::Unreachable> {
+    let answer = tokio::time::timeout(limit, answer).await;
+    answer
+        .unwrap_or_else(|_| Err(format!("no answer within {limit:?}")))
+        .map_err(crate::Unreachable)
+}

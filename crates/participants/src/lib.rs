@@ -17,6 +17,8 @@ mod keyed;
 pub mod leasing;
 mod marks;
 mod mysql;
+#[doc(hidden)]
+pub mod outbox;
 mod output;
 mod postgres;
 mod reader;
@@ -44,10 +46,10 @@ use handfast_core::{
     vote::{Ack, Cause, Proof, Refusal, Reply, Vote},
     work::{Rows, Sql, Work},
 };
-use tokio::time::timeout;
 
 #[doc(hidden)]
 pub use background::TaskGroup;
+use background::within;
 pub use capabilities::Capabilities;
 pub use epochs::{Epoch, EpochClaim};
 pub use finding::{Finding, Level};
@@ -489,12 +491,3 @@ pub enum Party {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Unreachable(pub String);
-
-/// Waits for an answer, but no longer than so.
-async fn within<T>(
-    limit: Duration,
-    answer: impl Future<Output = Result<T, String>>,
-) -> Result<T, Unreachable> {
-    let answer = timeout(limit, answer).await;
-    answer.unwrap_or_else(|_| Err(format!("no answer within {limit:?}"))).map_err(Unreachable)
-}

@@ -21,6 +21,7 @@ mod finish;
 mod lists;
 mod marker;
 mod numbers;
+pub(crate) mod outbox;
 mod proof;
 mod reader;
 mod reads;

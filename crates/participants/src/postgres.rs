@@ -14,6 +14,7 @@ mod epochs;
 mod errors;
 mod finish;
 mod marker;
+pub(crate) mod outbox;
 mod params;
 mod pipeline;
 mod pool;

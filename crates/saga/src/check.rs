@@ -106,6 +106,7 @@ fn head(definition: &Definition) -> Vec<SagaFinding> {
             wrong("bad_template", format!("the lock {lock:?}: {why}"));
         }
     }
+    errors.extend(definition.queue.as_ref().and_then(crate::queues::error));
     errors.extend(Schema::compile_new(definition).err());
     errors
 }

@@ -24,6 +24,9 @@ pub fn gid_uses(definition: &Definition) -> Vec<String> {
     if definition.locks.iter().any(|lock| uses_gid(lock)) {
         places.push("locks".into());
     }
+    if definition.queue.iter().flat_map(|queue| &queue.key).any(|key| uses_gid(key)) {
+        places.push("queue.key".into());
+    }
     places
 }
 

@@ -36,6 +36,8 @@ mod number_text;
 mod order;
 mod parse;
 mod pauses;
+#[doc(hidden)]
+pub mod queues;
 mod released;
 #[doc(hidden)]
 pub mod responses;

@@ -1,7 +1,7 @@
 //! The table `handfast_outbox`, into which an application inserts requests in its own transactions.
 //!
-//! The node reads the committed rows, carries out each request once, and deletes its row. Nothing in
-//! a request is a template.
+//! The node reads the committed rows, carries out each request once, and deletes its row. Nothing
+//! in a request is a template.
 
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
@@ -18,7 +18,8 @@ pub const POSTGRES_SCHEMA: &str = include_str!("outbox/postgres.sql");
 /// The statements that create the tables in MariaDB and MySQL.
 pub const MYSQL_SCHEMA: &str = include_str!("outbox/mysql.sql");
 
-/// The content of a row's column `request`. The name of its first field says which kind it is.
+/// The content of a row's column `request`. Its kind is the one of the fields `start`, `signal`,
+/// `cancel` and `deliver` that it has.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(untagged)]
 #[non_exhaustive]

@@ -77,6 +77,9 @@ pub enum SagaCommand {
         /// The version; by default the last.
         #[arg(long)]
         version: Option<u32>,
+        /// Queue the run for this time, such as 10m, before it may begin.
+        #[arg(long, value_name = "DURATION")]
+        delay: Option<String>,
         #[command(flatten)]
         wait: Wait,
         #[command(flatten)]

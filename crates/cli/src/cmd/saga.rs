@@ -12,7 +12,7 @@ use std::{
 
 use handfast_client::{
     Handfast, Outcome,
-    wire::{Definition, FindingLevel, RunSaga, SagaFinding, SagaLine, SuspensionRequest, Wait},
+    wire::{Definition, FindingLevel, RunRequest, SagaFinding, SagaLine, SuspensionRequest, Wait},
 };
 use handfast_node::sagas::lint;
 use handfast_saga::{Unreadable, definition};
@@ -67,14 +67,18 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
         }
         SagaCommand::Lint { file, strict } => lint(hf().ok(), &file, strict, output).await,
         SagaCommand::Test(wanted) => test::run(wanted, output),
-        SagaCommand::Run { name, input, gid, version, wait, labels } => {
+        SagaCommand::Run { name, input, gid, version, delay, wait, labels } => {
             let given = input.map(|input| file::given_object("--input", &input)).transpose()?;
             let hf = hf()?.with_labels(labels.pairs);
             let input = match given {
                 Some((input, Some(yaml))) => Some(typed(&hf, &name, version, input, &yaml).await?),
                 given => given.map(|(input, _)| input),
             };
-            let run = RunSaga { gid, input, version, ..RunSaga::default() };
+            let mut run = RunRequest::default();
+            run.gid = gid;
+            run.input = input;
+            run.version = version;
+            run.delay = delay;
             begin(&hf, &name, run, wait.or(WAIT).filter(|wait| !wait.is_zero()), output).await
         }
         SagaCommand::Graph { what, version, tx, output: out } => {
@@ -253,17 +257,17 @@ fn has_typed_values(value: &Value) -> bool {
 async fn begin(
     hf: &Handfast,
     name: &str,
-    mut run: RunSaga,
+    mut run: RunRequest,
     wait: Option<Duration>,
     output: &Output,
 ) -> Result<Exit, Failure> {
     let Some(within) = wait else {
         run.wait = Some(Wait::None);
-        let outcome = hf.sagas().run(name, &run, Duration::ZERO).await?;
+        let outcome = hf.sagas().run_request(name, &run, Duration::ZERO).await?;
         return Ok(tx::tell_started(hf, outcome, output).await);
     };
     let deadline = Instant::now() + within;
-    let mut outcome = hf.sagas().run(name, &run, within).await?;
+    let mut outcome = hf.sagas().run_request(name, &run, within).await?;
     if let Outcome::Unknown(unknown) = &outcome {
         let left = deadline.saturating_duration_since(Instant::now());
         outcome = hf.wait(&unknown.gid.clone(), left).await?;

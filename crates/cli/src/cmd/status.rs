@@ -30,6 +30,7 @@ pub async fn run(node: Node, output: &Output) -> Result<Exit, Failure> {
         page(&shown.overview, &shown.suspensions, has_rates)
             + "\n"
             + &super::queues::lines(&shown.queues, shown.overview.at_ms)
+            + &super::outbox::lines(&shown.outboxes)
             + &queue_table(&shown.workers).unwrap_or_default()
     });
     Ok(if shown.overview.verdict == Verdict::Well { Exit::Ok } else { Exit::No })

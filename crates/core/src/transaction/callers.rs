@@ -51,6 +51,14 @@ impl Transition<'_> {
         }
     }
 
+    /// The caller of a run that was queued waits for its outcome.
+    pub(crate) fn on_await(&mut self, request: RequestId, ack: AckWhen) {
+        match self.known {
+            Some(_) => self.answer_or_wait(request, ack),
+            None => self.answer(request, Answer::Busy),
+        }
+    }
+
     /// Gives a step's output to the callers that added the step.
     pub(crate) fn answer_adders(&mut self, branch: Index, output: &JsonText) {
         let adders = core::mem::take(&mut self.live.adders);

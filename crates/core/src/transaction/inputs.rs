@@ -23,13 +23,13 @@ pub type Index = u8;
 ///
 /// | source | inputs |
 /// |---|---|
-/// | a caller or an operator | `Begin`, `Add`, `AddWith`, `Command`, `Leased` |
+/// | a caller or an operator | `Begin`, `Add`, `AddWith`, `Command`, `Leased`, `Await` |
 /// | `Effect::Prepare` | `Voted`, perhaps after `Returned` |
 /// | a do or try | `Answered`, `Accepted` or `Queued`, perhaps after `Responded`, `Failed` |
 /// | sending the decision | `Acked`; for a service also `Accepted` or `Queued` |
 /// | `CallItem`, `Check` or `Ask` | `ItemAnswered`, `Checked` or `AskedBack` |
 /// | a participant or a peer, unasked | `Inquired`, `Received`, `LateResult` |
-/// | the driver itself | `Fired`, `Seen`, `SaveFailures`, `LeaveQueue` |
+/// | the driver itself | `Fired`, `Seen`, `SaveFailures`, `HasSlot`, `LeaveQueue` |
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(clippy::large_enum_variant, reason = "a boxed `Begin` costs every run an allocation")]
 pub enum Input {
@@ -223,6 +223,18 @@ pub enum Input {
         run: RunId,
         /// The time now, in ms since 1970.
         now_ms: u64,
+    },
+    /// The delay of a queued run is over, and its key has room for it.
+    HasSlot {
+        /// The time now, in ms since 1970.
+        now_ms: u64,
+    },
+    /// A caller whose run has left its queue wants the answer that `Begin` would have got.
+    Await {
+        /// The caller.
+        request: RequestId,
+        /// When the caller is answered.
+        ack: AckWhen,
     },
 }
 

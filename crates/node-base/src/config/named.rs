@@ -59,6 +59,10 @@ pub struct Resource {
     pub may_decide: bool,
     /// For databases: `true` turns leases on, and `false` leaves this database out of them.
     pub session_leases: Option<bool>,
+    /// For databases: whether its outbox table is drained.
+    pub outbox: bool,
+    /// For databases: the token whose scope applies to the rows of its outbox table.
+    pub outbox_token: Option<String>,
     /// For services: the time limit for a call.
     pub call_timeout_ms: u64,
     /// For services: the headers that are sent with every call.
@@ -164,6 +168,8 @@ impl Resource {
             marker_table: from.text(&key("marker_table")).unwrap_or_default(),
             may_decide: from.switch(&key("may_decide")),
             session_leases: from.is_given(&leases_key).then(|| from.switch(&leases_key)),
+            outbox: from.switch(&key("outbox")),
+            outbox_token: from.text(&key("outbox_token")),
             call_timeout_ms: from.number(&key("call_timeout_ms")),
             headers: secrets::read_headers(from, &key("headers"), &key("headers_file")),
             signing_secret: secrets::read(
@@ -181,6 +187,7 @@ impl Resource {
             url: Hidden::new(url),
         };
         resource.check_database_switches(from);
+        resource.check_outbox_token(from);
         if resource.is_broker() {
             brokers::check(from, &resource);
         }
@@ -194,13 +201,29 @@ impl Resource {
             from.fault(&key, "`may_decide` needs leases; remove one of the two settings");
         }
         let has_leases = self.session_leases == Some(true);
-        let switches = [("may_decide", self.may_decide), ("session_leases", has_leases)];
+        let switches = [
+            ("may_decide", self.may_decide),
+            ("session_leases", has_leases),
+            ("outbox", self.outbox),
+        ];
         for (field, is_set) in switches {
             if is_set && !matches!(self.speaks, BranchContent::Sql(_)) {
                 let key = format!("resources.{}.{field}", self.name);
                 from.fault(&key, "only PostgreSQL, MariaDB and MySQL have this setting");
             }
         }
+    }
+
+    fn check_outbox_token(&self, from: &mut Layers) {
+        let Some(token) = &self.outbox_token else { return };
+        let role = from.text(&format!("auth.tokens.{token}.role"));
+        let why = match role.and_then(|role| Role::parse(&role)) {
+            _ if !self.outbox => "it needs `outbox = true`".to_owned(),
+            None => format!("there is no `auth.tokens.{token}`"),
+            Some(role) if role < Role::Write => format!("`{token}` lacks the role `write`"),
+            Some(_) => return,
+        };
+        from.fault(&format!("resources.{}.outbox_token", self.name), why);
     }
 
     /// Whether it is Kafka, RabbitMQ or NATS.

@@ -6,13 +6,16 @@
 //! is reported as the outcome `unknown`. Plain transactions, transactions with sessions and the
 //! runs of sagas all start here.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures_util::FutureExt as _;
 use handfast_core::{
     id::{RunId, check_name},
     machine::{Machine as _, Output},
-    transaction::{AckWhen, Answer, Branch, Input, Live, Transaction},
+    transaction::{AckWhen, Answer, Branch, Input, Live, Transaction, WAITS_BRIEFLY_MS},
     work::Work,
 };
 use handfast_node_base::problem::{Problem, codes};
@@ -21,7 +24,7 @@ use handfast_wire as wire;
 
 use super::Api;
 use crate::{
-    isolation::locking::TakenLocks,
+    isolation::{QueueWatch, locking::TakenLocks},
     leases::may_be_leased,
     model::{
         Begin, Rejected,
@@ -34,6 +37,8 @@ use crate::{
 /// How often the machine is looked up for a request that has no answer yet. A lookup can overtake
 /// requests in a long queue, and then finds nothing.
 const LOOKS_MAX: usize = 64;
+/// How long a start waits for the record of its queued run, which is the machine's first answer.
+const RECORDED_WITHIN_MS: u64 = 1_000;
 
 pub(super) const WAITING_MAX_REACHED: &str =
     "the number of waiting transactions has reached `waiting_max`";
@@ -87,6 +92,12 @@ impl Api {
         let ack = ack_when(begin.ack);
         let has_outputs = begin.terms.is_some() || appends(&branches);
         let protocol = terms.map(|terms| terms.protocol(self.runs.cluster(), run, &gid, &branches));
+        let queue = begin.terms.as_ref().and_then(|terms| terms.queue.as_deref());
+        let wait_ms = if queue.is_some() { RECORDED_WITHIN_MS } else { begin.wait_ms };
+        let may_leave_soon = queue.is_some_and(|queue| {
+            queue.not_before_ms.is_none_or(|at_ms| at_ms < queue.since_ms + WAITS_BRIEFLY_MS)
+        });
+        let watch = (may_leave_soon && begin.wait_ms > 0).then(|| self.isolation.watch_queue(&gid));
         let input = Input::Begin(handfast_core::transaction::Begin {
             request: request.waiting.request,
             run,
@@ -105,7 +116,12 @@ impl Api {
         let sent = Addressed { stream: Arc::clone(&gid), input, fresh: begin.is_new };
         self.submit(sent, run, taken)?;
         drop(pin);
-        let mut view = self.outcome(&gid, request, begin.wait_ms, ack, &begin.fingerprint).await?;
+        let mut view = self.outcome(&gid, request, wait_ms, ack, &begin.fingerprint).await?;
+        if let Some(watch) = watch.filter(|_| view.outcome == wire::Outcome::Unknown) {
+            let later =
+                self.outcome_after_queue(&gid, watch, begin.wait_ms, ack, &begin.fingerprint);
+            view = Box::pin(later).await.unwrap_or(view);
+        }
         if has_outputs && view.branches.is_empty() && view != view::unknown(&gid) {
             view.branches = self.with_outputs(&gid).await.unwrap_or_default();
         }
@@ -116,6 +132,26 @@ impl Api {
             self.date_abort(&mut view, run).await;
         }
         Ok(view)
+    }
+
+    /// Waits a moment for a run to leave its queue, and then for its outcome. `None` if nothing new
+    /// is known. The machine has no waiting caller meanwhile, so that it can sleep.
+    async fn outcome_after_queue(
+        &self,
+        gid: &Arc<str>,
+        mut watch: QueueWatch<'_>,
+        wait_ms: u64,
+        ack: AckWhen,
+        fingerprint: &str,
+    ) -> Option<wire::TransactionView> {
+        let began = Instant::now();
+        let patience = Duration::from_millis(wait_ms.min(WAITS_BRIEFLY_MS));
+        tokio::time::timeout(patience, watch.until_left()).await.ok()?;
+        let request = SentRequest::new(&self.runs);
+        self.runs.send(gid, Input::Await { request: request.waiting.request, ack });
+        let waited_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let left_ms = wait_ms.saturating_sub(waited_ms).max(1);
+        self.outcome(gid, request, left_ms, ack, fingerprint).await.ok()
     }
 
     /// Hands a new run to its machine.
@@ -229,7 +265,9 @@ impl Api {
         if begin.terms.as_ref().is_some_and(|terms| !terms.rules.is_empty()) {
             Box::pin(self.check_waits(&begin)).await?;
         }
-        self.resources.check_functions(&begin.branches)?;
+        if !begin.keeps_outbox_row() {
+            self.resources.check_functions(&begin.branches)?;
+        }
         let content_type_of = |name: &str| self.resources.find(name).ok()?.content_type();
         if let Err(refusal) = checks::check_bodies(&begin, content_type_of) {
             return Err(Box::pin(self.explain_refused_values(Some(&begin.gid), refusal)).await);

@@ -73,7 +73,8 @@ impl ScopedApi<'_> {
             details::add_details(view, &known, &live);
             view.step_failures.hide(self.scope);
             if let Some(queued) = &mut view.queued {
-                self.api.isolation.add_lock_holder(queued).await;
+                let saga = crate::model::view::saga_name(&known).unwrap_or_default();
+                self.api.isolation.add_run_ahead(saga, &view.gid, queued).await;
                 queued.behind.take_if(|holder| !self.scope.shows_gid(holder));
             }
         }

@@ -21,6 +21,11 @@ impl Api {
         Ok(has_waited_before(&self.runs.entries(gid).await?, start))
     }
 
+    /// How many calls of this coordinator sleep in backlogs.
+    pub fn sleeping_calls(&self) -> usize {
+        self.execution.sleeping_calls()
+    }
+
     /// The transactions of this coordinator that may still start a saga. Also returns whether all
     /// are counted: those that sleep are not, until they are loaded after a start or a move.
     pub async fn pending_starts(&self, scope: &Scope) -> Result<(StartsByVersion, bool), Rejected> {

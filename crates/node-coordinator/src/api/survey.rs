@@ -61,7 +61,7 @@ impl Survey {
             }
             Self::Troubled { filter, scope } => found!(here.troubled(filter.into(), scope).await?),
             Self::Latest { gids } => found!(here.latest(gids).await?),
-            Self::SagaQueues {} => found!(here.isolation.saga_queues()),
+            Self::SagaQueues {} => found!(here.isolation.saga_queues().await),
             Self::Census {} => found!(here.census().await?),
             Self::TroublesWithin { scope, gids } => {
                 found!(here.troubles_within(scope, gids).await?)

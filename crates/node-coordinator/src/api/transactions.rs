@@ -34,7 +34,7 @@ use crate::{
         Begin, Present, Rejected,
         checks::{self, trace::Trace},
         is_keyless, is_wanted, publishes,
-        start_deliveries::start_of,
+        start_deliveries::{is_outbox_call, start_of},
         view,
     },
     resources::worker_findings::findings_of_workers,
@@ -425,6 +425,10 @@ impl ScopedApi<'_> {
         let present = api.present(gid).await?;
         let (mut command, reason) = self.rules.edit(&present, edit, api.runs.now_ms())?;
         Box::pin(self.fix_edited_start(&present, &mut command)).await?;
+        if matches!(&command, Command::Edit { work, .. } if is_outbox_call(work)) {
+            // The request is carried out with the rights of its table, not of the operator.
+            self.scope.check_all("an edit of an outbox row")?;
+        }
         if let Command::Edit { branch, work: Work::Calls(calls), .. } = &command {
             let mut calls = calls.clone();
             let values = (&*present.plan.terms.input, &*present.known_outputs());

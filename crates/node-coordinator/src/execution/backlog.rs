@@ -26,9 +26,13 @@ use handfast_core::{
 use handfast_node_base::platform::{partition_host::Partition, scope::Scope};
 use parking_lot::Mutex;
 
+use self::queue::CallId;
 pub(crate) use self::queue::TargetQueue;
 use super::{Execution, calls::CallRequest};
-use crate::{model::functions::Function, resources::Resource};
+use crate::{
+    model::{KeyHash, functions::Function},
+    resources::Resource,
+};
 
 /// The most calls of one queue that wait in memory.
 pub(super) const WINDOW_MAX: usize = 256;
@@ -140,6 +144,7 @@ impl Execution {
         let may_sleep = match request.verb {
             _ if is_service_step => {
                 is_throttled
+                    || request.may_be_in_flood
                     || resource.pace.is_limited()
                     || queues.had_steps.load(Ordering::Relaxed)
             }
@@ -161,6 +166,7 @@ impl Execution {
         if is_service_step {
             let pauses = |plan: &Arc<Plan>| plan.terms.pausing_steps.contains(&request.branch);
             request.waits_without_limit = is_throttled
+                || request.may_be_in_flood
                 || resource.pace.is_limited() && known.plan.as_ref().is_some_and(pauses)
                 || queues.find(target).is_some_and(|queue| queue.call_count() > 0);
             if !request.waits_without_limit {
@@ -176,7 +182,8 @@ impl Execution {
     /// Returns whether a call may go on. Otherwise its machine has been told that it is queued.
     pub(super) fn admit_call(&self, resource: &Resource, request: &mut CallRequest) -> bool {
         let Some(queue) = &request.queue else { return true };
-        request.permit = queue.admit((request.run, request.branch));
+        let CallRequest { key, run, branch, .. } = *request;
+        request.permit = queue.admit(CallId { key, run, branch });
         let is_admitted = request.permit.is_some() || has_attempts(resource, &request.gid);
         if !is_admitted {
             self.answer_queued(request, QueuedFor::Target);
@@ -199,7 +206,7 @@ impl Execution {
         let Some(resource) = self.resources.get(name) else { return };
         let Some(target) = CallTarget::of_run(resource, known, at) else { return };
         let queues = &self.queues(resource).targets;
-        let call = (known.run, at);
+        let call = CallId { key: KeyHash::of(known), run: known.run, branch: at };
         if target.is_undo
             && let Some(actions) = queues.find(CallTarget { is_undo: false, ..target })
         {
@@ -222,10 +229,10 @@ impl Execution {
     async fn drain_queue(self: Arc<Self>, queue: Arc<TargetQueue>) {
         queue.release_unclaimed_permits();
         while let Some(calls) = queue.next_to_wake().await {
-            for (run, branch) in calls {
-                match self.runs.table().gid(run) {
-                    Some(gid) => self.wake_call(&gid, run, branch),
-                    None => queue.remove((run, branch)),
+            for call in calls {
+                match self.runs.table().gid(call.run) {
+                    Some(gid) => self.wake_call(&gid, call.run, call.branch),
+                    None => queue.remove(call),
                 }
             }
             queue.pause_if_failing().await;
@@ -237,11 +244,20 @@ impl Execution {
     pub(super) fn drop_sleepers(&self, blocks: Blocks) {
         for (_, queue) in self.by_resource.values().flat_map(|queues| queues.targets.all()) {
             for call in queue.calls() {
-                if self.runs.table().gid(call.0).is_none_or(|gid| blocks.holds(&gid)) {
+                if self.runs.table().gid(call.run).is_none_or(|gid| blocks.holds(&gid)) {
                     queue.remove(call);
                 }
             }
         }
+    }
+
+    /// How many calls sleep, at all resources.
+    pub(crate) fn sleeping_calls(&self) -> usize {
+        if self.backlog_count.load(Ordering::Relaxed) == 0 {
+            return 0;
+        }
+        let queues = self.by_resource.values().flat_map(|queues| queues.targets.all());
+        queues.map(|(_, queue)| queue.call_count()).sum()
     }
 
     /// How many calls sleep at a resource of workers, for each `NAME@VERSION`.
@@ -253,7 +269,7 @@ impl Execution {
             let Some(Function { saga, version, .. }) = Function::at(&path) else { continue };
             let count = match scope.prefixes() {
                 None => queue.call_count(),
-                Some(_) => queue.calls().into_iter().filter(|(run, _)| is_visible(*run)).count(),
+                Some(_) => queue.calls().into_iter().filter(|call| is_visible(call.run)).count(),
             };
             if count > 0 {
                 *by_saga.entry(format!("{saga}@{version}")).or_default() += count;

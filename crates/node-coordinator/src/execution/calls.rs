@@ -33,8 +33,8 @@ use super::{Execution, backlog::TargetQueue, call_queue::CallQueue, ordered};
 use crate::resources::brokers::ORDER_KEY;
 use crate::{
     model::{
-        CallKind, Filling, Received, call_rules::CallSubject, fault, functions::first_line,
-        needs_mark, reply_input, unfilled,
+        CallKind, Filling, KeyHash, Received, call_rules::CallSubject, fault,
+        functions::first_line, needs_mark, reply_input, unfilled,
     },
     resources::{Resource, limiter::LimitPermit},
     runs::loss,
@@ -60,6 +60,9 @@ pub(crate) struct CallRequest {
     pub(crate) verb: Verb,
     pub(crate) within: Duration,
     pub(crate) filling: Filling,
+    pub(crate) key: KeyHash,
+    /// Whether its run has come from a queue or an outbox table, which may release a flood of runs.
+    pub(crate) may_be_in_flood: bool,
     /// `None` if the call cannot sleep.
     pub(crate) queue: Option<Arc<TargetQueue>>,
     /// The call's right to wait in memory: first for its turn in an ordered queue, then for its
@@ -153,6 +156,32 @@ pub(super) fn answer_without_call(execution: &Arc<Execution>, request: CallReque
 }
 
 impl CallRequest {
+    pub(super) fn new(
+        gid: Arc<str>,
+        known: Option<&Known>,
+        (run, branch, verb): (RunId, Index, Verb),
+        within: Duration,
+        filling: Filling,
+    ) -> Self {
+        let step = known.and_then(|known| known.branches.get(usize::from(branch)));
+        let terms = known.and_then(|known| Some(&known.plan.as_ref()?.terms));
+        Self {
+            gid,
+            run,
+            branch,
+            step: step.map(|step| step.name.clone()).unwrap_or_default(),
+            verb,
+            within,
+            filling,
+            key: known.map(KeyHash::of).unwrap_or_default(),
+            may_be_in_flood: terms.is_some_and(|it| it.is_from_outbox || it.queue.is_some()),
+            queue: None,
+            permit: None,
+            limit: LimitPermit::default(),
+            waits_without_limit: false,
+        }
+    }
+
     /// Whether it is a step's action or a try.
     pub(super) fn is_step(&self) -> bool {
         matches!(self.verb, Verb::Do | Verb::Try)

@@ -381,20 +381,9 @@ impl Turn<'_> {
         if verb == Verb::Do {
             filling.spread_retries(self.partition, &gid, branch);
         }
-        let name = self.known(&gid).and_then(|known| known.branches.get(usize::from(branch)));
-        let request = CallRequest {
-            step: name.map(|branch| branch.name.clone()).unwrap_or_default(),
-            gid,
-            run,
-            branch,
-            verb,
-            within: Duration::from_millis(within_ms),
-            filling,
-            queue: None,
-            permit: None,
-            limit: Default::default(),
-            waits_without_limit: false,
-        };
+        let known = self.known(&gid);
+        let within = Duration::from_millis(within_ms);
+        let request = CallRequest::new(gid, known, (run, branch, verb), within, filling);
         calls::call(self.execution, self.partition, resource, request);
     }
 

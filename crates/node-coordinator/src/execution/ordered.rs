@@ -330,6 +330,8 @@ mod tests {
 
     fn delivery(number: u64, branch: Index) -> CallRequest {
         CallRequest {
+            may_be_in_flood: false,
+            key: crate::model::KeyHash::default(),
             gid: format!("t{number}").into(),
             run: RunId { epoch: 1, number },
             branch,

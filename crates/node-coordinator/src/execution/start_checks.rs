@@ -17,7 +17,7 @@ use handfast_saga::SAGAS;
 use super::Execution;
 use crate::model::{
     NewOutput, other_values,
-    start_deliveries::{SagaStart, filled_starts},
+    start_deliveries::{SagaStart, filled_starts, saga_of},
 };
 
 /// The transaction that has a start among its branches.
@@ -32,7 +32,7 @@ pub(crate) struct StartingTransaction<'a> {
 
 impl Execution {
     /// Checks the runs of a start that has its terms, and all outputs that it uses. Returns the
-    /// locks that they need.
+    /// names of the lines in which they will stand: their locks, or their key.
     pub(crate) async fn check_start(
         self: &Arc<Self>,
         parent: &StartingTransaction<'_>,
@@ -47,7 +47,12 @@ impl Execution {
             if !run.locks.names.is_empty() && !parent.terms.releases_locks_early {
                 self.refuse_shared_lock(parent, &run.locks.names).await?;
             }
-            locks.extend(run.locks.names);
+            let terms = run.terms.unwrap_or_default();
+            let saga = saga_of(&call);
+            match terms.queue_key.filter(|_| self.isolation.has_concurrency(saga)) {
+                Some(key) => locks.extend([format!("{saga} {key}").into()]),
+                None => locks.extend(run.locks.names),
+            }
         }
         Ok(locks)
     }

@@ -47,7 +47,8 @@ impl Execution {
     }
 
     /// Replaces the rules. A step that keeps a limit keeps its count of running calls.
-    pub(crate) fn set_call_rules(&self, rules: CallRules) {
+    pub(crate) fn set_call_rules(&self, mut rules: CallRules) {
+        self.isolation.set_concurrencies(&std::mem::take(&mut rules.concurrencies));
         let throttles = &self.throttles;
         let mut limiters = throttles.limiters.lock();
         if *throttles.rules.borrow() == rules {

@@ -1,22 +1,36 @@
 //! The suspensions and the limits of steps, and which calls they concern. The stored sagas are in a
 //! crate above the coordinator, so they hand these rules to it whenever they change.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, hash::BuildHasher as _, time::Duration};
 
-use handfast_core::plan::Verb;
+use foldhash::fast::FixedState;
+use handfast_core::{plan::Verb, transaction::Known};
 use handfast_wire::Suspension;
 use serde::{Deserialize, Serialize};
 
 /// What a branch waits for while its step's limit is reached.
 pub(crate) const TURN_UNDER_LIMIT: &str = "its turn under the `limit` of its step";
 
-/// Everything that makes calls wait at this moment.
+/// Everything that makes calls and runs wait at this moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CallRules {
     /// The suspended sagas, steps and resources.
     pub suspensions: Vec<Suspension>,
     /// The limit of each step that has one.
     pub limits: BTreeMap<SagaStep, CallLimit>,
+    /// The `concurrency` of each saga that has a `queue` in any version.
+    pub concurrencies: BTreeMap<String, Option<u32>>,
+}
+
+/// Stands for the key of a run in its saga's `queue`, by which calls take turns. Two keys with one
+/// hash only share their turns.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct KeyHash(u32);
+
+impl KeyHash {
+    pub(crate) fn of(known: &Known) -> Self {
+        Self(known.queue_key().map_or(0, |key| FixedState::default().hash_one(key) as u32))
+    }
 }
 
 /// A step in all versions of its saga.

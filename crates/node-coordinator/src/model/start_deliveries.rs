@@ -12,7 +12,7 @@ use std::{
 };
 
 use handfast_core::{
-    plan::{Call, Planned},
+    plan::{Call, Calls, Planned, Terms},
     rules::Rules,
     transaction::Known,
     vote::Proof,
@@ -37,6 +37,8 @@ use super::{
     requests::Begin,
 };
 
+/// The method of the call that carries out the request of an outbox row.
+pub const OUTBOX: &str = "OUTBOX";
 /// The header with the [`StartTerms`]. They are JSON in hexadecimal, which is never a template.
 const TERMS: &str = "start-terms";
 /// The beginning of the order key that a start gets from the locks of its run.
@@ -160,6 +162,20 @@ pub(crate) fn start_of(work: &Work) -> Option<&Call> {
     }
 }
 
+pub(crate) fn is_outbox_call(work: &Work) -> bool {
+    matches!(work, Work::Calls(calls) if calls.act.method == OUTBOX)
+}
+
+impl Begin {
+    /// Whether it keeps an outbox row, which only the node's own transactions may.
+    pub(crate) fn keeps_outbox_row(&self) -> bool {
+        // A row's own delivery has no input, so it cannot pass for such a transaction.
+        let is_own = |terms: &Terms| terms.is_from_outbox && !terms.input.is_empty();
+        self.terms.as_ref().is_some_and(is_own)
+            && matches!(&self.branches[..], [only] if is_outbox_call(&only.planned.work))
+    }
+}
+
 pub(crate) fn has_starts(begin: &Begin) -> bool {
     begin.branches.iter().any(|branch| start_of(&branch.planned.work).is_some())
 }
@@ -172,8 +188,9 @@ pub(crate) fn written_version(start: &Call) -> Option<u32> {
     StartBody::of(start).ok()?.version
 }
 
-/// Gives a start whose run needs locks an order key, so that such runs are queued in the order of
-/// the decisions that start them. A start for each item, or after an abort, cannot have one.
+/// Gives a start whose run needs locks or a slot an order key, so that such runs are queued in the
+/// order of the decisions that start them. A start for each item, or after an abort, cannot have
+/// one.
 pub(crate) fn keep_order_under(locks: &BTreeSet<Arc<str>>, work: &mut Work, rules: Option<&Rules>) {
     let may_have_key = rules.is_none_or(|rules| rules.for_each.is_none() && !rules.on_abort);
     let Work::Calls(calls) = work else { return };
@@ -209,6 +226,15 @@ pub fn keep_terms_of_try(begin: &mut Begin, earlier: &Known) {
         if let Some(new) = begin.branches.iter_mut().find(|new| new.name == old.name) {
             keep_terms(&mut new.planned.work, &planned.work);
         }
+    }
+}
+
+/// An edit of a kept outbox row must not let the later rows of its gid pass it.
+pub(super) fn keep_order_of_row(work: &mut Work, earlier: &Calls) {
+    if let Work::Calls(calls) = work
+        && earlier.act.method == OUTBOX
+    {
+        calls.order_key.clone_from(&earlier.order_key);
     }
 }
 

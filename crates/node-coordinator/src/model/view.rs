@@ -308,7 +308,7 @@ pub(crate) fn voting_state(voting: &Voting) -> wire::State {
 }
 
 /// One finding of a check.
-pub(crate) fn finding(finding: handfast_participants::Finding) -> wire::Finding {
+pub fn finding(finding: handfast_participants::Finding) -> wire::Finding {
     use handfast_participants::Level;
     wire::Finding {
         level: match finding.level {

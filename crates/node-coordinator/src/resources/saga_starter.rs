@@ -1,7 +1,7 @@
 //! The built-in resource `sagas`, through which a transaction starts a saga. Such a *start* is a
 //! delivery: it is made after the decision and repeated until it succeeds, so a crash cannot lose
 //! it. The stored sagas are in a crate above the coordinator, so they install a `SagaStarter` here
-//! when they open.
+//! when they open. The resource also carries out the requests of outbox rows that need retries.
 
 use std::{
     sync::{Arc, OnceLock, Weak},
@@ -26,7 +26,7 @@ use handfast_participants::{
 use crate::model::{
     Begin,
     checks::Trace,
-    start_deliveries::{SagaStart, StartTerms},
+    start_deliveries::{OUTBOX, SagaStart, StartTerms},
 };
 
 const ONLY_STARTS: &str = "this resource only starts sagas";
@@ -60,6 +60,14 @@ pub trait SagaStarter: Send + Sync {
 
     /// Returns when the log has the run, whatever its outcome.
     fn start(&self, start: SagaStart, trace: Trace) -> BoxFuture<'_, Result<(), Problem>>;
+
+    /// Carries out the request of the outbox row that the transaction `gid` keeps. `body` is that
+    /// of its call. A problem that is `retryable` may pass.
+    fn carry_out_row<'a>(
+        &'a self,
+        gid: &'a str,
+        body: &'a str,
+    ) -> BoxFuture<'a, Result<(), Problem>>;
 }
 
 /// The participant that takes starts. The starter holds the coordinator, so this link is weak.
@@ -79,6 +87,10 @@ impl Starts {
     async fn deliver(&self, call: ServiceCall) -> Result<(), Reply> {
         // Recovery delivers before the sagas are open.
         let starter = self.starter().map_err(|problem| retry_later(&problem))?;
+        if call.call.method == OUTBOX {
+            let done = starter.carry_out_row(&call.gid, &call.call.body).await;
+            return done.map_err(|problem| reply_for_problem(&problem));
+        }
         let mut start =
             SagaStart::of(&call.call, &call.gid).map_err(|problem| reply_for_problem(&problem))?;
         if start.terms.depth > 1 {
@@ -140,7 +152,7 @@ impl Participant for Starts {
 
     fn call(&self, call: ServiceCall) -> Pending<'_, Reply> {
         Box::pin(async move {
-            if call.call.method != handfast_saga::START {
+            if ![handfast_saga::START, OUTBOX].contains(&&*call.call.method) {
                 return Reply::Broken(ONLY_STARTS.into());
             }
             self.deliver(call).await.err().unwrap_or_else(|| Reply::Done(Proof::default()))

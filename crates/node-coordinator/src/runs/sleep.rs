@@ -72,8 +72,8 @@ pub(crate) struct UnfinishedTransactions {
 
 /// The sleeping transactions that are still to be loaded.
 pub(crate) struct SleepingGids {
-    /// The latest to wake first. Queued runs wake soonest, because none may begin before all are
-    /// known.
+    /// The latest to wake first. Queued runs and those with slots wake soonest, because none may
+    /// begin before all are known.
     pub(crate) gids: Vec<Arc<str>>,
     /// How many of `gids` wake after all queued runs; `None` if there are no queued runs.
     after_queued: Option<usize>,
@@ -91,7 +91,7 @@ impl UnfinishedTransactions {
         let mut asleep = Vec::new();
         let mut has_queued = false;
         visit_open(&mut |line| {
-            has_queued |= line.state == Known::QUEUED;
+            has_queued |= is_in_line(&line);
             match (marked_run(&line.label), asleep_until(&line)) {
                 (Some(run), Some(until_ms)) if !loss.holds(&line.name, run) => {
                     asleep.push((until_ms, run, Arc::<str>::from(line.name)));
@@ -141,10 +141,13 @@ impl UnfinishedTransactions {
 
 /// When a sleeping run must be loaded.
 fn asleep_until(line: &Line) -> Option<u64> {
-    if line.state == Known::QUEUED {
-        return Some(0);
-    }
-    line.label.split(' ').find_map(|word| word.strip_prefix(Known::ASLEEP))?.parse().ok()
+    let until_ms = line.label.split(' ').find_map(|word| word.strip_prefix(Known::ASLEEP))?;
+    if is_in_line(line) { Some(0) } else { until_ms.parse().ok() }
+}
+
+/// Whether the run is queued, or may have a slot that a queued one waits for.
+fn is_in_line(line: &Line) -> bool {
+    line.state == Known::QUEUED || line.label.split(' ').any(|word| word == Known::KEYED)
 }
 
 /// Follows which runs of a partition wait, and lets them sleep.
@@ -202,6 +205,11 @@ pub(crate) async fn load(
 }
 
 impl Runs {
+    /// Makes the partition show a run to its watchers again at this time.
+    pub(crate) fn wake_at(&self, gid: &Arc<str>, at_ms: u64) -> Armed {
+        self.driver.arm_at(at_ms, Arc::clone(gid), NO_OP_TIMER)
+    }
+
     /// Lets a run sleep, and returns the timers to disarm; `None` if a restart would lose
     /// something, or comes too soon.
     fn fall_asleep(&self, gid: &str, known: &Known, live: &Live) -> Option<Vec<Armed>> {

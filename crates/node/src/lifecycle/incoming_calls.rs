@@ -9,6 +9,7 @@ use handfast_node_features::locks::{ListLocks, ReleaseLocks, TakeLocks};
 use crate::{
     lifecycle::{node::Node, share::Share},
     operations::{audit::WriteAudit, loss_report::Resume, overview::Measure},
+    sagas::outbox::{CarryOutRow, StoreRows},
     sagas::{
         BeginTry, CountRuns, CountStarts, MarkRestarted, ObeysCallRules, RestartRun, RunSaga,
         SagasChanged, StartRun,
@@ -48,6 +49,8 @@ impl Share {
             RestartRun::NAME => serve(body, |it: RestartRun| it.at(self.sagas())).await,
             BeginTry::NAME => serve(body, |it: BeginTry| it.at(self.sagas())).await,
             StartRun::NAME => serve(body, |it: StartRun| it.at(self.sagas())).await,
+            StoreRows::NAME => serve(body, |it: StoreRows| it.at(self.sagas())).await,
+            CarryOutRow::NAME => serve(body, |it: CarryOutRow| it.at(self.sagas())).await,
             CountRuns::NAME => serve(body, |it: CountRuns| it.at(coordinator, members)).await,
             CountStarts::NAME => serve(body, |it: CountStarts| it.at(coordinator, members)).await,
             Resume::NAME => {

@@ -23,7 +23,7 @@ use handfast_wire::Searched;
 use prometheus_client::registry::Registry;
 
 use crate::{
-    choreography::{flows::Flows, subscriptions::Subscriptions},
+    choreography::{flows::Flows, outboxes::Outboxes, subscriptions::Subscriptions},
     lifecycle::{Opened, Running},
     operations::{audit::Audit, loss_report::Losses, overview::Overview, search::Search},
     sagas::{Definitions, Sagas},
@@ -52,6 +52,7 @@ struct Features {
     losses: Losses,
     overview: Overview,
     subscriptions: Subscriptions,
+    outboxes: Outboxes,
     flows: Flows,
     audit: Audit,
     has_test_clock: bool,
@@ -224,6 +225,12 @@ impl Node {
         &self.0.features.audit
     }
 
+    /// Checks the outbox table of a resource; `None` if the node drains none there.
+    #[doc(hidden)]
+    pub async fn check_outbox(&self, resource: &str) -> Option<handfast_wire::Finding> {
+        self.0.features.outboxes.check(resource).await
+    }
+
     /// Whether everything is well.
     pub fn overview(&self) -> &Overview {
         &self.0.features.overview
@@ -268,7 +275,10 @@ impl Features {
         let held = (locks.clone(), keys.clone(), groups.clone(), flows.clone());
         let losses = Losses::open(context, coordinator.clone(), held, restored);
         let watched = (keys.clone(), groups.clone(), projections.clone(), losses.clone());
-        let overview = Overview::open(context, transactions.clone(), watched, flows.clone());
+        let outboxes = Outboxes::open(context, config, &coordinator, &sagas);
+        opened.outboxes = Some(outboxes.clone());
+        let started = (flows.clone(), outboxes.clone());
+        let overview = Overview::open(context, transactions.clone(), watched, started);
         let subscriptions = Subscriptions::open(context, config, used);
         opened.subscriptions = Some(subscriptions.clone());
         sagas.complete_restarts_in_background();
@@ -286,6 +296,7 @@ impl Features {
             losses,
             overview,
             subscriptions,
+            outboxes,
             flows,
             audit: Audit::new(context),
             has_test_clock: config.test_clock,

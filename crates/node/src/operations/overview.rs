@@ -6,6 +6,7 @@
 mod concerns;
 mod history;
 mod metrics;
+mod outboxes;
 mod queues;
 mod reading;
 mod reloads;
@@ -46,7 +47,10 @@ use self::{
     unknown_keys::UnknownKeys,
 };
 pub use self::{reloads::LastReload, workers::OverviewWithWorkers};
-use crate::{choreography::flows::Flows, operations::loss_report::Losses};
+use crate::{
+    choreography::{flows::Flows, outboxes::Outboxes},
+    operations::loss_report::Losses,
+};
 
 /// How long an overview is given to all who ask.
 const FRESH: Duration = Duration::from_secs(1);
@@ -66,6 +70,7 @@ struct Shared {
     projections: Projections,
     losses: Losses,
     flows: Flows,
+    outboxes: Outboxes,
     unknown_keys: UnknownKeys,
     meter: Arc<Meter>,
     scrapes: Scrapes,
@@ -76,7 +81,7 @@ struct Shared {
     last: tokio::sync::Mutex<Vec<(Scope, Instant, OverviewWithWorkers)>>,
 }
 
-/// The calls that wait for workers, and the runs that wait for their locks.
+/// The calls that wait for workers, and the queued runs.
 #[derive(Default)]
 struct WaitingWork {
     workers: WorkerList,
@@ -89,7 +94,7 @@ impl Overview {
         context: &Context,
         transactions: Transactions,
         (keys, groups, projections, losses): (Keys, Groups, Projections, Losses),
-        flows: Flows,
+        (flows, outboxes): (Flows, Outboxes),
     ) -> Self {
         let coordinator = transactions.coordinator().clone();
         let history = Arc::new(Mutex::new(History::new()));
@@ -105,6 +110,7 @@ impl Overview {
             projections,
             losses,
             flows,
+            outboxes,
             unknown_keys: UnknownKeys::new(keys),
             meter,
             scrapes: Scrapes::new(context.tasks.clone()),
@@ -137,6 +143,7 @@ impl Overview {
         metrics::register(&concerns, unchecked, is_subscription, registry);
         workers::register(&waiting.workers, registry);
         queues::register(&waiting.queues, &self.0.coordinator, registry);
+        outboxes::register(&self.0.outboxes.statuses(), registry);
         self.0.last_reload.lock().register(registry);
     }
 
@@ -194,12 +201,17 @@ impl Shared {
         let wire::Overview { verdict, concerns, concerns_omitted, unchecked, .. } = &mut overview;
         // Reloads have metrics of their own, which a standby has too.
         unchecked.extend(self.last_reload.lock().line());
-        *verdict = concerns::verdict(concerns, unchecked);
+        let outboxes = if scope.is_all() { self.outboxes.statuses() } else { Vec::new() };
+        unchecked.extend(outboxes.iter().filter_map(outboxes::trouble_line));
+        *verdict = match scope.is_all() && self.outboxes.need_a_person() {
+            true => wire::Verdict::Act,
+            false => concerns::verdict(concerns, unchecked),
+        };
         *concerns_omitted = concerns::keep_worst(concerns);
         for concern in concerns.iter_mut().filter(|it| it.kind == ConcernKind::ParkedKeys) {
             self.add_parked(concern).await;
         }
-        Ok(OverviewWithWorkers::new(overview, workers, queues))
+        Ok(OverviewWithWorkers { outboxes, ..OverviewWithWorkers::new(overview, workers, queues) })
     }
 
     fn of_loss(&self, scope: &Scope) -> Option<wire::Concern> {

@@ -39,6 +39,8 @@ pub struct Start {
     /// The gid, input, version and labels, and when the caller wants its response.
     pub(crate) request: wire::RunRequest,
     pub(crate) origin: StartOrigin,
+    /// Whether the commit is that of a row in an outbox table.
+    pub(crate) is_from_outbox: bool,
     /// The caller's trace, in which the run's spans are. By default the run begins its own.
     pub trace: Trace,
     /// The rights of the caller's token. By default it may do everything.
@@ -73,6 +75,7 @@ impl Start {
             saga: saga.into(),
             request,
             origin: StartOrigin::Request,
+            is_from_outbox: false,
             trace: Trace::default(),
             scope: Scope::ALL,
             marked_route: None,

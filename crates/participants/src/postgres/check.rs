@@ -96,7 +96,8 @@ async fn server(
     const LOOK: &str = "SELECT current_setting('server_version'), \
         current_setting('server_version_num')::int, pg_is_in_recovery(), \
         current_setting('max_prepared_transactions')::int, \
-        current_setting('fsync')::bool, current_setting('full_page_writes')::bool";
+        current_setting('fsync')::bool, current_setting('full_page_writes')::bool, \
+        to_regclass('handfast_outbox') IS NOT NULL";
     let row = client.query_one(LOOK, &[]).await?;
     let (version, number): (String, i32) = (row.try_get(0)?, row.try_get(1)?);
     let (standby, slots): (bool, i32) = (row.try_get(2)?, row.try_get(3)?);
@@ -120,10 +121,11 @@ async fn server(
         connections_max.max(100)
     );
     if slots == 0 {
+        let has_outbox: bool = row.try_get(6)?;
         let message = "prepared transactions are off (max_prepared_transactions = 0): SQL steps \
                        and deliveries need none, but no branch can prepare";
-        // Where steps have run, this may be all that the database is meant for.
-        add(if has_steps { Warning } else { Error }, PREPARED_OFF, message, &set);
+        // With steps or an outbox, this may be all that the database is meant for.
+        add(if has_steps || has_outbox { Warning } else { Error }, PREPARED_OFF, message, &set);
     } else if usize::try_from(slots).is_ok_and(|slots| slots < connections_max) {
         let message = format!(
             "max_prepared_transactions = {slots} is lower than connections_max = {connections_max}"

@@ -108,7 +108,7 @@ async fn reconcile(
     responses((status = 200, description = "What was found.", body = Findings))
 ))]
 async fn check(api: &Api, scope: &Scope, name: &str) -> Result<Json<Findings>, Problem> {
-    Ok(Json(Findings {
-        findings: api.transactions().api_within(scope).check_resource(name).await?,
-    }))
+    let mut findings = api.transactions().api_within(scope).check_resource(name).await?;
+    findings.extend(Box::pin(api.check_outbox(name)).await);
+    Ok(Json(Findings { findings }))
 }

@@ -58,6 +58,12 @@ impl Plan {
                 Err(what) => plan.restart_needed.insert(what),
             };
         }
+        for resource in &old.resources {
+            let token = resource.outbox_token.as_ref();
+            if token.is_some_and(|token| old.scopes.get(token) != new.scopes.get(token)) {
+                plan.restart_needed.insert(format!("resources.{}.outbox_token", resource.name));
+            }
+        }
         Ok(plan)
     }
 
@@ -81,6 +87,7 @@ impl Plan {
             _ if self.new_resources.contains(name) => Ok(whole),
             // It would hide the node's own from transactions that use that.
             None if BUILT_IN.contains(&name) => Err(whole),
+            None if wanted.outbox => Err(whole),
             None => {
                 self.config.resources.push(wanted.clone());
                 self.new_resources.insert(name.into());

@@ -56,6 +56,12 @@ pub fn saga(saga: &StoredDefinition) -> String {
     if !locks.is_empty() {
         let _ = writeln!(text, "  Holds the locks {}", clean(&locks.join(", ")));
     }
+    if let Some(queue) = &saga.definition.queue {
+        let runs =
+            queue.concurrency.map_or("any number of".into(), |count| format!("at most {count}"));
+        let key = queue.key.as_ref().map(|key| format!(" for each {}", clean(key)));
+        let _ = writeln!(text, "  Queue: {runs} runs at once{}", key.unwrap_or_default());
+    }
     if !saga.definition.labels.is_empty() {
         let _ = writeln!(text, "  Labels: {}", labels_text(&saga.definition.labels));
     }

@@ -115,9 +115,10 @@ fn row(line: &ListedTransaction, now_ms: u64) -> Vec<String> {
         relative(line.changed_at_ms, now_ms),
         line.resources.join(", "),
         line.saga.clone().unwrap_or_default(),
-        line.queued
-            .as_ref()
-            .map_or_else(|| waits_for(&line.waiting, now_ms), crate::cmd::queues::awaited),
+        line.queued.as_ref().map_or_else(
+            || waits_for(&line.waiting, now_ms),
+            |it| crate::cmd::queues::awaited(it, now_ms),
+        ),
         stuck_at,
         last_answer,
         details::labels_text(&line.labels),

@@ -157,7 +157,7 @@ fn meaning(t: &TransactionView, now_ms: u64) -> String {
                 .into();
         }
         let age = span(now_ms.saturating_sub(queued.since_ms));
-        return format!("Not begun: it has waited {age} for {}.", queues::awaited(queued));
+        return format!("Not begun: it has waited {age} for {}.", queues::awaited(queued, now_ms));
     }
     match t.state {
         State::Preparing => "Not decided: it waits for votes.".into(),

@@ -1,5 +1,6 @@
-//! A *queued* run is recorded before it may begin, because it waits for its locks. The driver keeps
-//! the order of such runs, takes the locks, and then sends [`Input::LeaveQueue`].
+//! A *queued* run is recorded before it may begin, because it waits for the end of its delay, a
+//! slot of its key, and its locks. The driver keeps the order of such runs. It sends
+//! [`Input::HasSlot`] when only the locks may be missing, and [`Input::LeaveQueue`] with those.
 //!
 //! What must hold:
 //!
@@ -8,6 +9,7 @@
 //! * A queued run needs no locks, so those that a crash has left it are released.
 //! * Its deadline begins when it leaves the queue. Signals are kept, and it can be aborted.
 //!
+//! [`Input::HasSlot`]: crate::transaction::Input::HasSlot
 //! [`Input::LeaveQueue`]: crate::transaction::Input::LeaveQueue
 
 use alloc::sync::Arc;
@@ -21,6 +23,13 @@ use crate::{
 impl Known {
     /// The state of a queued run in the log's index.
     pub const QUEUED: &str = "queued-waiting";
+    /// The word in the summary of an open run that has a [key](Self::queue_key).
+    pub const KEYED: &str = "!keyed";
+
+    /// Its key, if its saga has a `queue`.
+    pub fn queue_key(&self) -> Option<&str> {
+        self.plan.as_ref()?.terms.queue_key.as_deref()
+    }
 
     /// The terms of its queue, if it has ever been queued.
     pub fn queue_terms(&self) -> Option<&QueueTerms> {
@@ -49,6 +58,15 @@ impl Known {
 impl Transition<'_> {
     pub(crate) fn is_queued(&self) -> bool {
         self.known.is_some_and(Known::is_queued)
+    }
+
+    /// The run begins, unless it needs locks.
+    pub(crate) fn on_has_slot(&mut self, now_ms: u64) {
+        let needs_no_locks =
+            |known: &&Known| known.queue_terms().is_some_and(|it| it.locks.is_empty());
+        if let Some(known) = self.known.filter(needs_no_locks) {
+            self.on_leave_queue(known.run, now_ms);
+        }
     }
 
     /// The run has its locks, and begins.

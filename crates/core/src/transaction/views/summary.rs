@@ -24,7 +24,8 @@ impl Saved {
     /// If a branch waits, [`Known::WAITING`], and [`Known::ASLEEP`] with the time if it sleeps. No
     /// resource's name starts with `!`. [`Known::JOINED`] marks the resources that only other
     /// services have added. Each of the [`labels`] has a word, and [`Known::FAILED`] and
-    /// [`Known::RESTARTED`] stay once they are there.
+    /// [`Known::RESTARTED`] stay once they are there. [`Known::KEYED`] marks a run that has or
+    /// wants a slot.
     ///
     /// The state of a run that [only waits](Known::only_waits) ends with `-waiting`.
     pub fn summary(&self) -> Summary {
@@ -62,6 +63,9 @@ impl Saved {
         }
         if known.next_try().is_some() {
             add(Known::RESTARTED, "");
+        }
+        if known.queue_key().is_some() && !known.finished {
+            add(Known::KEYED, "");
         }
         if known.is_queued() {
             add(Known::ASLEEP, &u64::MAX.to_string());

@@ -141,6 +141,8 @@ impl Display for Input {
             }
             Self::Failed { run, failure } => write!(f, "failed {run} {failure}"),
             Self::LeaveQueue { run, now_ms } => write!(f, "leave queue {run} at {now_ms}"),
+            Self::HasSlot { now_ms } => write!(f, "has slot at {now_ms}"),
+            Self::Await { request, .. } => write!(f, "await {}", request.0),
             Self::SaveFailures => f.write_str("save failures"),
         }
     }

@@ -81,6 +81,19 @@ pub(super) const SETTINGS: &[Setting] = &[
          proved. It is created if missing. PostgreSQL also accepts `schema.table`.",
     ),
     switch(
+        "resources.<name>.outbox",
+        "Databases: drain the table `handfast_outbox`, into which applications insert starts, \
+         signals, cancellations and deliveries in their own transactions. It takes one more \
+         connection.",
+    ),
+    text(
+        "resources.<name>.outbox_token",
+        "the name of a token",
+        "",
+        "The token whose scope applies to the rows of the outbox table; its role must be `write` \
+         or `operate`. Without it, a row may name any saga, run or resource, but run no SQL.",
+    ),
+    switch(
         "resources.<name>.may_decide",
         "Databases: let the commit of a block's first session be the decision, which saves a \
          request and two syncs. If this database then fails, rows of the block's second database \

@@ -22,6 +22,8 @@ use tokio::{
     time::timeout,
 };
 
+use crate::model::KeyHash;
+
 /// So many runs must fail at least before a target counts as failing: a few may be bad messages.
 const FAILED_RUNS_MIN: usize = 4;
 /// A failing target gets so many calls in each interval.
@@ -32,7 +34,13 @@ const FAILING_FOR: Duration = Duration::from_secs(60);
 /// A woken call that has not come by then loses its permit. Its records may be damaged.
 const CLAIM_WITHIN: Duration = Duration::from_secs(5);
 
-type CallId = (RunId, Index);
+/// A call of a queue. Those of one key are adjacent, the oldest run first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CallId {
+    pub(super) key: KeyHash,
+    pub(super) run: RunId,
+    pub(super) branch: Index,
+}
 
 pub(crate) struct TargetQueue {
     /// The number of permits, and of the failed runs that make the target count as failing.
@@ -55,6 +63,8 @@ struct SleepersAndProbes {
     failing_until: Option<Instant>,
     probe_number: usize,
     probe_cursor: Option<CallId>,
+    /// The key of the call that was woken last.
+    last_key: KeyHash,
 }
 
 impl SleepersAndProbes {
@@ -64,6 +74,15 @@ impl SleepersAndProbes {
 
     fn has_backlog(&self) -> bool {
         !self.sleepers.is_empty() || self.is_failing()
+    }
+
+    /// The oldest call of the key whose turn it is.
+    fn take_next(&mut self) -> Option<CallId> {
+        let run = RunId { epoch: u32::MAX, number: u64::MAX };
+        let end_of_last_key = CallId { key: self.last_key, run, branch: Index::MAX };
+        let next = *self.sleepers.range(end_of_last_key..).next().or(self.sleepers.first())?;
+        self.last_key = next.key;
+        self.sleepers.take(&next)
     }
 
     /// The oldest call goes on with its retries, so that it gets stuck and alerts an operator. The
@@ -192,7 +211,7 @@ impl TargetQueue {
         let now = Instant::now();
         let mut calls = Vec::new();
         for permit in permits.take(if is_failing { PROBES } else { self.window }) {
-            let next = if is_failing { state.take_probe() } else { state.sleepers.pop_first() };
+            let next = if is_failing { state.take_probe() } else { state.take_next() };
             let Some(call) = next else { break };
             state.woken.insert(call, (permit, now));
             calls.push(call);

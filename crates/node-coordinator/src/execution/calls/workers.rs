@@ -283,6 +283,7 @@ impl ReplyOnce<'_> {
         let caller =
             WaitingTask { index, call, without_output, since: Instant::now(), turn: None, sender };
         let mut call = FunctionCall::new(of, (name.into(), step, purpose), timeout_ms, caller);
+        call.key = self.request.key;
         call.may_be_running = self.request.may_be_running(self.execution);
         Ok((call, end))
     }

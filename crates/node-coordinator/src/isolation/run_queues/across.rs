@@ -6,6 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use handfast_core::key_line::{PlacedRun, RunsAhead};
 use handfast_node_base::{
     platform::cluster::{
         node_calls::{Call, Members, To},
@@ -17,7 +18,11 @@ use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::lines::{LockNames, PlacedRun};
+use super::{
+    CountRunsAhead,
+    key_lines::{LineClaims, SagaKey},
+    lines::LockNames,
+};
 use crate::{
     isolation::{Isolation, NamedLocks},
     model::Rejected,
@@ -62,9 +67,27 @@ impl Call for FindLockHolder {
     type Response = Option<String>;
 }
 
+/// Asks a share for a run that has a slot of a line.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct FindSlotHolder {
+    line: SagaKey,
+}
+
+impl Call for FindSlotHolder {
+    const NAME: &'static str = "find-slot-holder";
+    const MAY_REPEAT: bool = true;
+    type Response = Part;
+}
+
+impl FindSlotHolder {
+    pub(crate) fn at(&self, isolation: &Isolation) -> Option<Arc<str>> {
+        isolation.run_queues.queued.lock().by_key.run_with_slot(&self.line)
+    }
+}
+
 impl NextPlace {
     pub(crate) fn at(self, isolation: &Isolation) -> u64 {
-        isolation.run_queues.lines.lock().next_place(isolation.role.time_of_day_ms())
+        isolation.run_queues.queued.lock().next_place(isolation.role.time_of_day_ms())
     }
 }
 
@@ -78,7 +101,8 @@ impl FirstInLine {
             if isolation.runs.table().has_unread_queued_runs() {
                 return Err(Rejected::Busy.into());
             }
-            Ok(isolation.run_queues.lines.lock().compare_first(&self.locks, self.first.as_ref()))
+            let lines = &mut isolation.run_queues.queued.lock().by_locks;
+            Ok(lines.compare_first(&self.locks, self.first.as_ref()))
         };
         part(members, first).await
     }
@@ -120,6 +144,26 @@ impl Isolation {
         Ok(all.found().flatten().all(|other| *own <= other))
     }
 
+    /// For each claim of each line, the runs ahead of it; `None` if a block has no holder now.
+    pub(super) async fn count_at_all_shares(
+        &self,
+        lines: &Arc<[LineClaims]>,
+    ) -> Option<Vec<Vec<RunsAhead>>> {
+        let call = CountRunsAhead { lines: Arc::clone(lines) };
+        let all = Box::pin(gather::<_, Vec<Vec<RunsAhead>>>(self.locks.members()?, call)).await;
+        if !all.missing.is_empty() {
+            return None;
+        }
+        let zeros = |line: &LineClaims| vec![RunsAhead::default(); line.claims.len()];
+        let mut sums = Vec::from_iter(lines.iter().map(zeros));
+        for of_share in all.found() {
+            for (sums, counts) in sums.iter_mut().zip(of_share) {
+                sums.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
+            }
+        }
+        Some(sums)
+    }
+
     /// Wakes the shares that have waited for a line whose last run here has left.
     pub(super) async fn leave_line(&self, locks: &LockNames, is_awaited: bool) {
         if let Some(members) = self.locks.members().filter(|_| is_awaited) {
@@ -128,10 +172,33 @@ impl Isolation {
         }
     }
 
-    /// Adds who holds the locks of a queued run, if that can be found out now.
-    pub(crate) async fn add_lock_holder(&self, queued: &mut wire::QueuedRun) {
-        let call = || FindLockHolder { locks: queued.locks.clone() };
-        let found = timeout(OWNER_WITHIN, self.role.run_at_owner(call(), call().at(self)));
-        queued.behind = Box::pin(found).await.ok().and_then(Result::ok).flatten();
+    /// Adds behind whom a queued run waits, if that can be found out now.
+    pub(crate) async fn add_run_ahead(&self, saga: &str, gid: &str, queued: &mut wire::QueuedRun) {
+        if queued.delayed_until_ms.is_some_and(|at_ms| at_ms > self.runs.now_ms()) {
+            return;
+        }
+        let find = async {
+            let line =
+                queued.key.as_deref().map(|key| SagaKey { saga: saga.into(), key: key.into() });
+            if let Some(line) = line.filter(|_| self.has_concurrency(saga))
+                && let Some(holder) = self.slot_holder(line, gid).await
+            {
+                return Some(holder.to_string());
+            }
+            let call = || FindLockHolder { locks: queued.locks.clone() };
+            self.role.run_at_owner(call(), call().at(self)).await.ok().flatten()
+        };
+        queued.behind = Box::pin(timeout(OWNER_WITHIN, find)).await.ok().flatten();
+    }
+
+    /// Another run that has a slot of the line, unless `gid` has one too.
+    async fn slot_holder(&self, line: SagaKey, gid: &str) -> Option<Arc<str>> {
+        if self.run_queues.queued.lock().by_key.has_slot(&line, gid) {
+            return None;
+        }
+        let call = FindSlotHolder { line };
+        let Some(members) = self.role.ownership().members() else { return call.at(self) };
+        let all = gather::<_, Option<Arc<str>>>(members, call).await;
+        all.found().flatten().find(|holder| **holder != *gid)
     }
 }

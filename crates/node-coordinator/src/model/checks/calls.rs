@@ -15,14 +15,14 @@ use handfast_node_base::{
     template::{EVENT_TYPE, PUBLISH, example_path},
 };
 use handfast_participants::service::check_call;
-use handfast_saga::{START, started_saga};
+use handfast_saga::{SAGAS, START, started_saga};
 use handfast_wire::{self as wire, BranchKind, MessageFormat};
 use serde_json::{Value as Json, json};
 
 use super::{Rules, plan::kind, responses};
 use crate::model::{
     functions::{Function, RUN, is_function},
-    start_deliveries::MARKED_ROUTE,
+    start_deliveries::{MARKED_ROUTE, OUTBOX},
 };
 
 const METHODS: [&str; 6] = ["POST", "PUT", "PATCH", "DELETE", "GET", RUN];
@@ -192,6 +192,9 @@ impl Rules {
         let call = |field: &str, call: &Option<wire::Call>| {
             let checked = call.as_ref().map(|call| match started_saga(&call.call) {
                 Some(saga) => self.start(field, saga, call),
+                None if branch.resource == SAGAS && call.call.starts_with(OUTBOX) => {
+                    self.outbox_call(field, call)
+                }
                 None => self.call(field, call),
             });
             checked.transpose()
@@ -254,6 +257,13 @@ impl Rules {
         let body = call.body.as_ref().map(Json::to_string).unwrap_or_default();
         let call = self.call_with_body(field, Vec::from_iter(route), body)?;
         checked_http_call(field, START, &format!("/{saga}"), call)
+    }
+
+    /// Converts the call of a transaction that keeps an outbox row. Only the node can begin one.
+    fn outbox_call(&self, field: &str, call: &wire::Call) -> Result<Call, Problem> {
+        let body = call.body.as_ref().map(Json::to_string).unwrap_or_default();
+        let path = call.call[OUTBOX.len()..].trim_start();
+        checked_http_call(field, OUTBOX, path, self.call_with_body(field, Vec::new(), body)?)
     }
 
     /// A call without method and path. Checks the size of its body.

@@ -265,6 +265,7 @@ impl Rules {
         let mut work = self.work(&present.gid, &branch, now_ms)?;
         fence::keep_after_edit(&mut work, before);
         start_deliveries::keep_route(&mut work, &before.act);
+        start_deliveries::keep_order_of_row(&mut work, before);
         responses::keep_after_edit(&mut work, &branch, before);
         // The first response of a step that is polled stays in use.
         branch.poll = branch.poll.or_else(|| before.poll.as_ref().map(|_| Box::default()));

@@ -358,6 +358,8 @@ impl Rules {
             restart: None,
             has_starter: false,
             queue: None,
+            queue_key: None,
+            is_from_outbox: false,
         })
     }
 

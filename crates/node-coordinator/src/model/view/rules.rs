@@ -69,5 +69,7 @@ pub(crate) fn queued_run(known: &Known) -> Option<wire::QueuedRun> {
     let mut queued = wire::QueuedRun::default();
     queued.since_ms = terms.since_ms;
     queued.locks.clone_from(&terms.locks);
+    queued.key = known.queue_key().map(String::from);
+    queued.delayed_until_ms = terms.not_before_ms;
     Some(queued)
 }

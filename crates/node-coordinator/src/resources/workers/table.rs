@@ -221,7 +221,7 @@ impl<C, R> CallTable<C, R> {
             };
             let goes_on = hand_out(lease, &mut call.caller, late);
             self.settle(gid);
-            self.queues.end_turn(&ready.saga);
+            self.queues.end_turn(ready);
             if !goes_on {
                 return;
             }

@@ -24,7 +24,7 @@ pub(super) fn register(queues: &[SagaQueue], coordinator: &Coordinator, registry
         *age_ms = now_ms.saturating_sub(queue.oldest.since_ms).max(*age_ms);
     }
     let metrics: [Metric<QueueGauges>; 2] = [
-        ("queued_runs", "Runs that wait for their locks", |(count, _)| *count),
+        ("queued_runs", "Runs that wait for a slot or their locks", |(count, _)| *count),
         ("oldest_queued_run_milliseconds", "Age of the oldest queued run", |(_, age_ms)| *age_ms),
     ];
     add_gauges(&metrics, &series, registry);

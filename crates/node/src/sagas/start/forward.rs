@@ -42,7 +42,8 @@ impl Call for RunSaga {
 impl RunSaga {
     /// The call that brings the start of a request or a message to the holder of its gid.
     pub(super) fn to_holder(start: Start) -> (To, Self) {
-        let Start { saga: name, request: mut wanted, origin, trace, scope, marked_route } = start;
+        let Start { saga: name, request: mut wanted, origin, trace, scope, marked_route, .. } =
+            start;
         let holder = To::holder_of(wanted.gid.get_or_insert_with(|| scope.new_gid()));
         let labels = std::mem::take(&mut wanted.labels);
         let caused =
@@ -60,7 +61,7 @@ impl RunSaga {
         } else {
             StartOrigin::Request
         };
-        let start = Start { saga, request, origin, trace, scope, marked_route };
+        let start = Start { origin, trace, scope, marked_route, ..Start::new(&saga, request) };
         encode_response(sagas.start(start, &Unlimited).await)
     }
 }

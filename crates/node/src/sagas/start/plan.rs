@@ -72,6 +72,7 @@ impl StartAtHolder<'_> {
         let (mut wanted, as_sent) = checked?;
         definitions.check_names(&saga.saga.definition, &wanted)?;
         wanted.labels = self.labels_of(&saga.saga.definition, &wanted, labels)?;
+        let queue_key = queue_key_of(&saga.saga.definition, &wanted)?;
         wanted.wait = wait;
         wanted.ack = ack;
         let mut begin =
@@ -88,6 +89,9 @@ impl StartAtHolder<'_> {
             begin.fingerprint += OLDER_VERSION;
         }
         self.add_context(&saga, &mut begin);
+        if let Some(terms) = &mut begin.terms {
+            terms.queue_key = queue_key;
+        }
         if let StartOrigin::Restart(aborted) = &start.origin {
             Box::pin(self.continue_aborted(aborted, &mut begin)).await?;
         }
@@ -116,6 +120,7 @@ impl StartAtHolder<'_> {
         if let Some(terms) = &mut begin.terms {
             terms.saga = Some(format!("{name}@{version}"));
             terms.has_starter = matches!(self.start.origin, StartOrigin::Message(_));
+            terms.is_from_outbox = self.start.is_from_outbox;
             terms.pausing_steps = pausing_steps(&saga.saga.definition);
             let release = defaults.as_ref().and_then(|defaults| defaults.release_locks);
             terms.releases_locks_early = release == Some(wire::ReleaseLocks::BeforeDeliveries);
@@ -155,4 +160,13 @@ impl StartAtHolder<'_> {
         keep_terms_of_try(begin, known);
         self.definitions.transactions.api_within(&self.start.scope).fix_new_starts(begin, 0).await
     }
+}
+
+fn queue_key_of(
+    definition: &wire::Definition,
+    run: &wire::TransactionRequest,
+) -> Result<Option<Box<str>>, Problem> {
+    let (Some(input), Some(gid)) = (&run.input, &run.gid) else { return Ok(None) };
+    let key = handfast_saga::queues::key_of_run(definition, input, gid);
+    Ok(key.map_err(|detail| Problem::new(&codes::BAD_INPUT, detail))?.map(Box::from))
 }

@@ -4,11 +4,13 @@
 //! lookup. If that is refused and the gid has a run, it is tried with the version of that run.
 //! A start with a commit also repeats a run of a version that it does not name.
 
-use handfast_node_base::problem::Problem;
+use handfast_node_base::problem::{Problem, codes};
 use handfast_wire as wire;
 
 use super::{StartAtHolder, StartOrigin, plan::OLDER_VERSION};
 use crate::sagas::restart::WantedResponse;
+
+const DELAY_CURE: &str = "Write a duration such as `30s`, `10m` or `3d`.";
 
 /// A version as a request means it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -95,6 +97,8 @@ impl StartAtHolder<'_> {
         is_older: bool,
     ) -> Result<wire::TransactionView, Problem> {
         let response = WantedResponse::of(&request);
+        let delay_ms = handfast_saga::queues::delay_ms(request.delay.as_deref(), request.delay_ms)
+            .map_err(|detail| Problem::new(&codes::BAD_TIME, detail).cure(DELAY_CURE))?;
         let mut begin = self.plan(request, is_older).await?;
         if let Some(first) = self.restarted_fingerprint {
             let is_same = first == begin.fingerprint;
@@ -108,11 +112,13 @@ impl StartAtHolder<'_> {
         // No caller waits for these, who could be told that a lock is held.
         let must_begin =
             matches!(self.start.origin, StartOrigin::Commit(_) | StartOrigin::Restart(_));
-        if must_begin && !begin.locks.names.is_empty() {
-            Box::pin(api.queue_for_locks(&mut begin)).await?;
-        }
+        let may_be_queued = delay_ms > 0
+            || must_begin && !begin.locks.names.is_empty()
+            || begin.terms.as_ref().is_some_and(|terms| terms.queue_key.is_some());
+        let has_waited_for_queue =
+            may_be_queued && Box::pin(api.queue_run(&mut begin, delay_ms, must_begin)).await?;
         let run = api.check_and_begin(begin, &self.start.trace).await?;
-        if run.queued.is_some() && response.waits {
+        if run.queued.is_some() && response.waits && !has_waited_for_queue {
             // The request repeats a queued run, which may begin at any moment.
             return Box::pin(self.follow_if(true, &run.gid, response)).await;
         }

@@ -41,7 +41,9 @@ impl Call for StartRun {
 impl StartRun {
     /// Carries it out at a share.
     pub(crate) async fn at(self, definitions: &Definitions) -> Result<HolderResponse, Problem> {
-        encode_response(Box::pin(definitions.start_durably(&self.start, &self.trace)).await)
+        let started =
+            async { definitions.start_durably(Start::of_commit(&self.start, self.trace)?).await };
+        encode_response(Box::pin(started).await)
     }
 }
 
@@ -98,9 +100,18 @@ impl SagaStarter for Definitions {
     fn start(&self, start: SagaStart, trace: Trace) -> BoxFuture<'_, Result<(), Problem>> {
         Box::pin(async move {
             let call = StartRun { start: start.clone(), trace: trace.clone() };
-            let here = Box::pin(self.start_durably(&start, &trace));
+            let here =
+                Box::pin(async { self.start_durably(Start::of_commit(&start, trace)?).await });
             self.transactions.coordinator().role().run_at_holder(&start.gid, call, here).await
         })
+    }
+
+    fn carry_out_row<'a>(
+        &'a self,
+        gid: &'a str,
+        body: &'a str,
+    ) -> BoxFuture<'a, Result<(), Problem>> {
+        Box::pin(self.carry_out_kept(gid, body))
     }
 }
 
@@ -118,12 +129,14 @@ impl Definitions {
     }
 
     /// Returns when the run is in the log, because only then may its delivery count as done.
-    async fn start_durably(&self, start: &SagaStart, trace: &Trace) -> Result<(), Problem> {
-        let run = Box::pin(self.start(Start::of_commit(start, trace.clone())?, &Unlimited)).await?;
+    pub(in crate::sagas) async fn start_durably(&self, start: Start) -> Result<(), Problem> {
+        let saga = start.saga.clone();
+        let gid = start.request.gid.clone().unwrap_or_default();
+        let run = Box::pin(self.start(start, &Unlimited)).await?;
         // Without either, the gid's machine has not compared the request with its own content.
         let is_taken = !run.branches.is_empty() || run.outcome != wire::Outcome::Unknown;
-        if !is_taken || !self.is_stored_in_time(start).await.unwrap_or(false) {
-            let detail = format!("it is not known whether `{}` has begun", start.gid);
+        if !is_taken || !self.is_stored_in_time(&saga, &gid).await.unwrap_or(false) {
+            let detail = format!("it is not known whether `{gid}` has begun");
             return Err(Problem::new(&codes::UNKNOWN, detail));
         }
         stop_point::reach("start_stored");
@@ -131,14 +144,13 @@ impl Definitions {
     }
 
     /// A request that does not wait is answered before its run is durable.
-    async fn is_stored_in_time(&self, start: &SagaStart) -> Result<bool, Rejected> {
+    async fn is_stored_in_time(&self, saga: &str, gid: &str) -> Result<bool, Rejected> {
         let api = self.transactions.coordinator().api();
         let end = Instant::now() + STORED_WITHIN;
         let mut backoff = Backoff::new();
         while Instant::now() < end {
-            if api.stored_run(&start.gid).await?.is_some()
-                || self.sagas.has_restarts(&start.saga)
-                    && api.later_restart(&start.gid).await?.is_some()
+            if api.stored_run(gid).await?.is_some()
+                || self.sagas.has_restarts(saga) && api.later_restart(gid).await?.is_some()
             {
                 return Ok(true);
             }
@@ -161,6 +173,7 @@ impl Start {
             saga: start.saga.clone(),
             request,
             origin: StartOrigin::Commit(start.terms.clone()),
+            is_from_outbox: false,
             trace,
             scope: start.terms.scope.clone(),
             marked_route: start.marked_route.clone(),

@@ -99,10 +99,27 @@ impl Sagas {
         coordinator.set_call_rules(self.call_rules());
     }
 
+    /// The highest version decides. A withdrawn one does so only if there is no other.
+    fn concurrencies(&self) -> BTreeMap<String, Option<u32>> {
+        let mut by_saga = BTreeMap::new();
+        for (name, versions) in self.lock().iter() {
+            let highest = versions.values().max_by_key(|version| !version.is_withdrawn());
+            let queue = highest.and_then(|version| version.saga.definition.queue.as_ref());
+            if versions.values().any(|version| version.saga.definition.queue.is_some()) {
+                by_saga.insert(name.clone(), queue.and_then(|queue| queue.concurrency));
+            }
+        }
+        by_saga
+    }
+
     /// The highest version that has a step decides its limit. A withdrawn version does so only for
     /// the steps that no other has.
     pub(crate) fn call_rules(&self) -> CallRules {
-        let mut rules = CallRules { suspensions: self.suspensions(), limits: BTreeMap::new() };
+        let mut rules = CallRules {
+            suspensions: self.suspensions(),
+            limits: BTreeMap::new(),
+            concurrencies: self.concurrencies(),
+        };
         let limited_sagas = Vec::from_iter(self.rules.lock().limits.keys().cloned());
         for saga in limited_sagas {
             let mut versions = self.versions(&saga);

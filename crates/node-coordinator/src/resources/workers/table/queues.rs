@@ -1,16 +1,18 @@
 //! Queues the calls that are ready for a worker, and chooses those that a worker's request gets.
-//! Undos come first, sagas take turns, and within a saga the oldest run comes first, so that a
-//! backlog of one saga starves no other. Each function has its own queue, because a worker may have
-//! a limit for a single step. `CallTable` adds and removes the calls.
+//! Undos come first, sagas take turns, so do the keys of a saga, and within a key the oldest run
+//! comes first. So a backlog starves nothing else. Each function has its own queue, because a
+//! worker may have a limit for a single step. `CallTable` adds and removes the calls.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, VecDeque, btree_map::Values},
+    iter::Peekable,
     sync::Arc,
 };
 
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::run::{FunctionCall, Purpose};
+use crate::model::KeyHash;
 
 /// A call's position in its queue: the id of its run, then its own number. Older runs come first,
 /// so that a backlog does not delay their ends.
@@ -78,6 +80,7 @@ impl TakeLimits {
 pub(crate) struct ReadyCall {
     pub(crate) gid: Arc<str>,
     pub(crate) saga: Arc<str>,
+    key: KeyHash,
     function: FunctionId,
     is_suspect: bool,
     position: QueuePosition,
@@ -94,13 +97,59 @@ struct QueueEntry {
     permit: Option<OwnedSemaphorePermit>,
 }
 
+#[derive(Default)]
 struct QueuesOfSaga {
     /// The saga with the lowest turn is served next.
     turn: u64,
-    functions: BTreeMap<FunctionId, BTreeMap<QueuePosition, QueueEntry>>,
+    /// The key that was served last. The next higher one follows.
+    last_key: KeyHash,
+    functions: BTreeMap<(KeyHash, FunctionId), BTreeMap<QueuePosition, QueueEntry>>,
 }
 
-/// The ready calls, by saga and function. An empty queue is removed.
+/// What is left of the queues of one key while a request chooses its calls.
+type QueuesOfKey<'a> = Vec<(&'a FunctionId, Peekable<Values<'a, QueuePosition, QueueEntry>>)>;
+
+impl QueuesOfSaga {
+    /// The queues of the dos or of the undos, by their keys, in the order of their turns.
+    fn keys_in_turn(&self, is_undo: bool) -> VecDeque<QueuesOfKey<'_>> {
+        let mut keys = VecDeque::<QueuesOfKey<'_>>::new();
+        let mut previous = None;
+        let mut served = 0;
+        for ((key, function), queue) in &self.functions {
+            if function.is_undo != is_undo {
+                continue;
+            }
+            if previous.replace(key) != Some(key) {
+                keys.push_back(Vec::new());
+                served += usize::from(*key <= self.last_key);
+            }
+            keys.back_mut()
+                .into_iter()
+                .for_each(|it| it.push((function, queue.values().peekable())));
+        }
+        keys.rotate_left(served);
+        keys
+    }
+}
+
+/// Takes the call of the oldest run that a request may have.
+fn take_oldest<'a>(
+    queues: &mut QueuesOfKey<'a>,
+    limits: &TakeLimits,
+    is_in_scope: impl Fn(&str) -> bool,
+) -> Option<&'a ReadyCall> {
+    queues.retain(|(function, _)| limits.room_for(function) > 0);
+    let may_take = |call: &ReadyCall| is_in_scope(&call.gid) && limits.allow(call);
+    let heads = queues.iter_mut().filter_map(|(_, entries)| {
+        while entries.next_if(|entry| !may_take(&entry.call)).is_some() {}
+        let position = entries.peek()?.call.position;
+        Some((position, entries))
+    });
+    let (_, entries) = heads.min_by_key(|(position, _)| *position)?;
+    Some(&entries.next()?.call)
+}
+
+/// The ready calls, by saga, key and function. An empty queue is removed.
 #[derive(Default)]
 pub(super) struct Queues {
     sagas: BTreeMap<Arc<str>, QueuesOfSaga>,
@@ -112,20 +161,22 @@ impl Queues {
         let ready = ReadyCall {
             gid: Arc::clone(gid),
             saga: Arc::clone(&call.saga),
+            key: call.key,
             function: FunctionId::of(call),
             is_suspect: call.is_suspect,
             position: (call.run, call.number),
         };
         self.last_turn += 1;
-        let empty = QueuesOfSaga { turn: self.last_turn, functions: BTreeMap::new() };
+        let empty = QueuesOfSaga { turn: self.last_turn, ..QueuesOfSaga::default() };
         let saga = self.sagas.entry(Arc::clone(&call.saga)).or_insert(empty);
         let entry = QueueEntry { call: ready.clone(), permit: call.permit.take() };
-        saga.functions.entry(ready.function.clone()).or_default().insert(ready.position, entry);
+        let queue = saga.functions.entry((ready.key, ready.function.clone())).or_default();
+        queue.insert(ready.position, entry);
         ready
     }
 
     pub(super) fn leave<C>(&mut self, call: &FunctionCall<C>) {
-        let function = FunctionId::of(call);
+        let function = (call.key, FunctionId::of(call));
         let Some(saga) = self.sagas.get_mut(&call.saga) else { return };
         let Some(queue) = saga.functions.get_mut(&function) else { return };
         queue.remove(&(call.run, call.number));
@@ -158,12 +209,12 @@ impl Queues {
         is_in_scope: impl Fn(&str) -> bool,
     ) -> bool {
         let queues = self.of(sagas).flat_map(|saga| &saga.functions);
-        let open = queues.filter(|(function, _)| limits.room_for(function) > 0);
+        let open = queues.filter(|((_, function), _)| limits.room_for(function) > 0);
         let mut entries = open.flat_map(|(_, queue)| queue.values());
         entries.any(|entry| is_in_scope(&entry.call.gid) && limits.allow(&entry.call))
     }
 
-    /// The calls for one request: undos first, the sagas in turn, and of each saga the oldest run.
+    /// The calls for one request: undos first, sagas and keys in turn, and then the oldest run.
     pub(super) fn choose(
         &self,
         (sagas, most): (&[String], usize),
@@ -175,36 +226,30 @@ impl Queues {
         sagas.dedup_by_key(|saga| saga.turn);
         let mut chosen = Vec::new();
         for is_undo in [true, false] {
-            let mut turns = VecDeque::new();
-            for saga in &sagas {
-                let queues = saga.functions.iter().filter(|it| it.0.is_undo == is_undo);
-                turns.push_back(Vec::from_iter(queues.map(|it| (it.0, it.1.values().peekable()))));
-            }
+            let mut turns = VecDeque::from_iter(sagas.iter().map(|it| it.keys_in_turn(is_undo)));
             while chosen.len() < most
-                && let Some(mut queues) = turns.pop_front()
+                && let Some(mut keys) = turns.pop_front()
             {
-                queues.retain(|(function, _)| limits.room_for(function) > 0);
-                let may_take = |call: &ReadyCall| is_in_scope(&call.gid) && limits.allow(call);
-                let heads = queues.iter_mut().filter_map(|(_, entries)| {
-                    while entries.next_if(|entry| !may_take(&entry.call)).is_some() {}
-                    let position = entries.peek()?.call.position;
-                    Some((position, entries))
-                });
-                let oldest = heads.min_by_key(|(position, _)| *position);
-                let Some(entry) = oldest.and_then(|(_, entries)| entries.next()) else { continue };
-                limits.count_taken(&entry.call);
-                chosen.push(entry.call.clone());
-                turns.push_back(queues);
+                while let Some(mut queues) = keys.pop_front() {
+                    if let Some(call) = take_oldest(&mut queues, limits, &is_in_scope) {
+                        limits.count_taken(call);
+                        chosen.push(call.clone());
+                        keys.push_back(queues);
+                        turns.push_back(keys);
+                        break;
+                    }
+                }
             }
         }
         chosen
     }
 
-    /// Puts a saga behind all others.
-    pub(super) fn end_turn(&mut self, saga: &str) {
+    /// Puts the saga and the key of a call behind all others.
+    pub(super) fn end_turn(&mut self, call: &ReadyCall) {
         self.last_turn += 1;
-        if let Some(saga) = self.sagas.get_mut(saga) {
+        if let Some(saga) = self.sagas.get_mut(&call.saga) {
             saga.turn = self.last_turn;
+            saga.last_key = call.key;
         }
     }
 
@@ -218,7 +263,7 @@ impl Queues {
     ) {
         for name in sagas {
             let Some(saga) = self.sagas.get_mut(name.as_str()) else { continue };
-            let open = saga.functions.iter_mut().filter(|it| limits.room_for(it.0) > 0);
+            let open = saga.functions.iter_mut().filter(|((_, it), _)| limits.room_for(it) > 0);
             for entry in open.flat_map(|(_, queue)| queue.values_mut()) {
                 if entry.permit.is_some() && !is_in_scope(&entry.call.gid) {
                     entry.permit = None;
@@ -230,7 +275,8 @@ impl Queues {
     /// As [`Self::pass_over_all`], for one call.
     pub(super) fn pass_over(&mut self, call: &ReadyCall) {
         let saga = self.sagas.get_mut(&call.saga);
-        let queue = saga.and_then(|saga| saga.functions.get_mut(&call.function));
+        let queue =
+            saga.and_then(|saga| saga.functions.get_mut(&(call.key, call.function.clone())));
         if let Some(entry) = queue.and_then(|queue| queue.get_mut(&call.position)) {
             entry.permit = None;
         }

@@ -89,6 +89,7 @@ pub(crate) struct FunctionCall<C> {
     /// Whether it waits for a limit or a suspension, so that no worker may take it.
     pub(crate) is_throttled: bool,
     pub(crate) caller: C,
+    pub(crate) key: crate::model::KeyHash,
     pub(crate) run: (u32, u64),
     pub(super) number: u64,
     pub(super) is_queued: bool,
@@ -115,6 +116,7 @@ impl<C> FunctionCall<C> {
             may_be_running: false,
             is_throttled: false,
             caller,
+            key: Default::default(),
             run,
             number: 0,
             is_queued: false,

@@ -1,0 +1,33 @@
+//! `handfast outbox`, and what `handfast status` says of outbox tables.
+
+use handfast_client::wire::outbox::{MYSQL_SCHEMA, OutboxStatus, POSTGRES_SCHEMA};
+
+use crate::{
+    args::{Outbox, OutboxCommand, OutboxDatabase},
+    exit::Exit,
+    output::{Output, clean, span, table},
+};
+
+pub fn run(args: &Outbox, output: &Output) -> Exit {
+    let OutboxCommand::Schema { database } = args.command;
+    let schema = match database {
+        OutboxDatabase::Postgres => POSTGRES_SCHEMA,
+        OutboxDatabase::Mysql => MYSQL_SCHEMA,
+    };
+    output.data(&schema, |schema| (*schema).into());
+    Exit::Ok
+}
+
+/// Empty if the node drains no table. The cause of a blocked one is among the lines above.
+pub fn lines(outboxes: &[OutboxStatus]) -> String {
+    let row = |outbox: &OutboxStatus| {
+        let state = if outbox.trouble.is_some() { "BLOCKED" } else { "draining" };
+        let no_age = if outbox.trouble.is_some() { "unknown" } else { "none" };
+        let age = outbox.oldest_row_age_ms.map_or_else(|| no_age.into(), span);
+        vec![clean(&outbox.resource), state.into(), age]
+    };
+    match &Vec::from_iter(outboxes.iter().map(row))[..] {
+        [] => String::new(),
+        rows => table(&["OUTBOX", "STATE", "OLDEST ROW"], rows) + "\n",
+    }
+}

@@ -1,0 +1,151 @@
+//! Drains the outbox table of each resource that has `outbox = true`. The owner does that for the
+//! whole cluster, with one task and one connection for each table.
+//!
+//! A row is deleted only after its request is in the log, and storing a request again changes
+//! nothing. So each committed row takes effect once, whenever the node or the database stops.
+
+mod drain;
+mod pages;
+
+use std::{sync::Arc, time::Instant};
+
+use handfast_node_base::{
+    config::Config,
+    platform::{context::Context, scope::Scope},
+};
+use handfast_node_coordinator::{Coordinator, finding};
+use handfast_participants::{
+    Settings, Start,
+    outbox::{OutboxTable, RowLimits},
+};
+use handfast_wire::{
+    self as wire,
+    outbox::{OutboxStatus, REQUEST_BYTES_MAX},
+};
+use parking_lot::Mutex;
+use tokio::task::AbortHandle;
+
+use crate::sagas::Definitions;
+
+/// The outbox tables of a node. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Outboxes {
+    tables: Arc<[Arc<Outbox>]>,
+    tasks: Arc<[AbortHandle]>,
+}
+
+/// One table, and what its task knows of it.
+struct Outbox {
+    settings: Settings,
+    limits: RowLimits,
+    /// That of the resource's `outbox_token`.
+    scope: Option<Scope>,
+    coordinator: Coordinator,
+    sagas: Definitions,
+    state: Mutex<OutboxState>,
+}
+
+#[derive(Default)]
+struct OutboxState {
+    /// The oldest of the rows that the node is going to take.
+    waiting: Option<RowAge>,
+    /// Why those cannot be taken now.
+    trouble: Option<String>,
+    /// Whether that trouble does not pass by itself.
+    is_misconfigured: bool,
+    /// The oldest of the rows that are set aside, and why they are.
+    set_aside: Option<(RowAge, String)>,
+}
+
+/// The age of a row at some moment. It grows while the table cannot be read.
+#[derive(Clone, Copy)]
+struct RowAge {
+    ms: u64,
+    at: Instant,
+}
+
+impl RowAge {
+    fn new(ms: u64) -> Self {
+        Self { ms, at: Instant::now() }
+    }
+
+    fn now_ms(self) -> u64 {
+        self.ms.saturating_add(self.at.elapsed().as_millis().try_into().unwrap_or(u64::MAX))
+    }
+}
+
+impl Outboxes {
+    /// Starts the tasks. They wait until the node may act.
+    pub(crate) fn open(
+        context: &Context,
+        config: &Config,
+        coordinator: &Coordinator,
+        sagas: &Definitions,
+    ) -> Self {
+        // The log may have forgotten the gid of an older row that has taken effect already. The
+        // margin is for the time from a read to the lookup of that gid.
+        let age_ms_max = config.retention_ms / 10 * 9;
+        let all =
+            config.resources.iter().zip(config.resources(coordinator.cluster(), Start::default()));
+        let open = |(resource, settings): (&handfast_node_base::config::Resource, _)| {
+            let scope_of = |token| config.scopes.get(token).cloned().unwrap_or_default();
+            Arc::new(Outbox {
+                settings,
+                limits: RowLimits { bytes_max: REQUEST_BYTES_MAX, age_ms_max },
+                scope: resource.outbox_token.as_ref().map(scope_of),
+                coordinator: coordinator.clone(),
+                sagas: sagas.clone(),
+                state: Mutex::default(),
+            })
+        };
+        let tables: Arc<[_]> = all.filter(|(resource, _)| resource.outbox).map(open).collect();
+        let tasks = tables.iter().map(|it| context.tasks.spawn(Arc::clone(it).drain())).collect();
+        Self { tables, tasks }
+    }
+
+    /// Takes no more rows. Those that are not deleted are read again at the next start.
+    pub(crate) fn stop(&self) {
+        self.tasks.iter().for_each(AbortHandle::abort);
+    }
+
+    pub(crate) fn statuses(&self) -> Vec<OutboxStatus> {
+        self.tables.iter().map(|outbox| outbox.status()).collect()
+    }
+
+    /// Whether rows stay in a table until somebody acts.
+    pub(crate) fn need_a_person(&self) -> bool {
+        self.tables.iter().any(|outbox| {
+            let state = outbox.state.lock();
+            state.is_misconfigured || state.set_aside.is_some()
+        })
+    }
+
+    /// Checks the table of a resource; `None` if it has none.
+    pub(crate) async fn check(&self, resource: &str) -> Option<wire::Finding> {
+        let outbox = self.tables.iter().find(|outbox| outbox.settings.name == resource)?;
+        Some(finding(OutboxTable::check(&outbox.settings, outbox.limits).await))
+    }
+}
+
+impl Outbox {
+    fn status(&self) -> OutboxStatus {
+        let state = self.state.lock();
+        let (aside, why_aside) = state.set_aside.clone().unzip();
+        let mut status = OutboxStatus::default();
+        status.resource.clone_from(&self.settings.name);
+        status.oldest_row_age_ms = state.waiting.into_iter().chain(aside).map(RowAge::now_ms).max();
+        status.trouble = state.trouble.clone().or(why_aside);
+        status
+    }
+
+    /// Notes why rows cannot be taken, and logs when that begins and ends.
+    fn set_trouble(&self, trouble: Option<String>) {
+        let resource = &self.settings.name;
+        let before = std::mem::replace(&mut self.state.lock().trouble, trouble.clone());
+        match (before, trouble) {
+            (None, Some(why)) => tracing::warn!(resource, why, "rows stay in the outbox table"),
+            (Some(_), None) => tracing::info!(resource, "the outbox table is drained again"),
+            _ => {}
+        }
+    }
+}

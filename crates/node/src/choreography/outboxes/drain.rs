@@ -1,0 +1,113 @@
+//! The task of one outbox table: when it reads, and from where. [`handfast_core::outbox`] has the
+//! rules for that.
+//!
+//! It polls, because a notification would take a global lock at each commit of the application, and
+//! does not pass poolers. A *survey* looks at all rows from time to time: it counts those that are
+//! set aside, and finds rows below the floor, as after a restore of the table.
+
+use std::{sync::Arc, time::Duration};
+
+use handfast_core::outbox::ReadFloor;
+use handfast_participants::outbox::{OutboxFault, OutboxSurvey, OutboxTable};
+use tokio::time::{Instant, sleep};
+
+use super::{Outbox, RowAge};
+
+/// The pause between two reads is this part of the time since the last row, within these bounds.
+const IDLE_TIME_PER_PAUSE: u32 = 16;
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+const CONNECT_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// The least time between two surveys, and that as a multiple of a survey's duration.
+const SURVEY_EVERY: Duration = Duration::from_secs(5);
+const SURVEY_REST_FACTOR: u32 = 20;
+/// A read may walk over this many numbers before the floor is worth another query.
+const FLOOR_LAG: i64 = 256;
+
+impl Outbox {
+    /// Runs until the node stops.
+    pub(super) async fn drain(self: Arc<Self>) {
+        self.coordinator.ownership().until_active().await;
+        let began = Instant::now();
+        loop {
+            let trouble = match self.coordinator.api().check_may_queue() {
+                Err(older_nodes) => older_nodes.line(),
+                Ok(()) => {
+                    let Err(fault) = Box::pin(self.drain_until_fault(began)).await;
+                    self.state.lock().is_misconfigured = !matches!(fault, OutboxFault::Failed(_));
+                    fault.to_string()
+                }
+            };
+            self.set_trouble(Some(trouble));
+            sleep(CONNECT_AGAIN_AFTER).await;
+        }
+    }
+
+    /// A new connection may lead to a restored database, so it begins with the first row.
+    async fn drain_until_fault(
+        &self,
+        began: Instant,
+    ) -> Result<std::convert::Infallible, OutboxFault> {
+        let mut table = OutboxTable::open(&self.settings, self.limits).await?;
+        let mut floor = ReadFloor::default();
+        let mut has_moved = false;
+        let mut last_row_at = began;
+        let mut survey_at = Instant::now();
+        loop {
+            let is_survey_due = Instant::now() >= survey_at;
+            let may_rise =
+                (has_moved || is_survey_due) && floor.highest_seen - floor.floor >= FLOOR_LAG;
+            let settled = if may_rise { table.settled(floor).await? } else { 0 };
+            let page = table.read(floor.floor).await?;
+            let taken = self.take_page(&mut table, &page, began.elapsed()).await?;
+            self.state.lock().is_misconfigured = false;
+            let before = floor;
+            let last_row = page.rows.last().map(|row| row.number);
+            let after_page = last_row.filter(|_| page.is_full).map(|number| number + 1);
+            floor.note_read(settled, last_row, taken.first_left.or(after_page));
+            has_moved = taken.count > 0 || floor != before;
+            if is_survey_due {
+                let survey_began = Instant::now();
+                let survey = table.survey(floor.highest_seen).await?;
+                survey_at =
+                    Instant::now() + SURVEY_EVERY.max(survey_began.elapsed() * SURVEY_REST_FACTOR);
+                let is_below_floor = survey.first_takeable.is_some_and(|it| it <= floor.floor);
+                if is_below_floor || survey.owner != Some(self.settings.cluster.to_string()) {
+                    table = OutboxTable::open(&self.settings, self.limits).await?;
+                    floor = ReadFloor::default();
+                }
+                self.note_set_aside(&survey);
+            }
+            if taken.count > 0 {
+                last_row_at = Instant::now();
+            }
+            if !(page.is_full && has_moved) {
+                sleep((last_row_at.elapsed() / IDLE_TIME_PER_PAUSE).clamp(PAUSE_MIN, PAUSE_MAX))
+                    .await;
+            }
+        }
+    }
+
+    fn note_set_aside(&self, survey: &OutboxSurvey) {
+        let too_long = survey.too_long.map(|(count, first)| {
+            format!(
+                "{count} of its rows have more than {} bytes, the first with the number {first}: \
+                 shorten or delete them",
+                self.limits.bytes_max
+            )
+        });
+        let too_old = survey.too_old.map(|(count, first)| {
+            format!(
+                "{count} of its rows are too old for `retention_ms`, the first with the number \
+                 {first}: delete those that have taken effect before a restore of the database, \
+                 and set `written_at` of the others to the present"
+            )
+        });
+        let why = Vec::from_iter(too_long.into_iter().chain(too_old)).join("; ");
+        let set_aside = survey.oldest_aside_ms.map(|ms| (RowAge::new(ms), why.clone()));
+        let is_any = set_aside.is_some();
+        if std::mem::replace(&mut self.state.lock().set_aside, set_aside).is_none() && is_any {
+            tracing::warn!(resource = self.settings.name, why, "rows stay in the outbox table");
+        }
+    }
+}

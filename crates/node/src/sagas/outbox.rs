@@ -1,0 +1,207 @@
+//! Stores the request of an outbox row in the log, so that the row can be deleted.
+//!
+//! A good start becomes its run, and a good delivery a transaction with that delivery. Every other
+//! row is *kept*: it becomes a transaction whose one delivery carries out the request. That gives
+//! signals and cancellations their retries and their order, and makes a bad row a stuck transaction
+//! that an operator can mend. Each way can be repeated, because the gid depends on the row alone.
+
+mod carry_out;
+mod deliveries;
+mod keep;
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use handfast_node_base::{
+    platform::{cluster::node_calls::Call, scope::Scope},
+    problem::{Problem, codes},
+};
+use handfast_wire::outbox::Request;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use tokio::time::{Instant, sleep};
+
+pub(crate) use self::carry_out::CarryOutRow;
+use super::Definitions;
+
+/// With more sleeping calls than this, a node takes the next rows of a backlog only after a pause.
+/// So rows stay in their table while runs are slow, but a resource that is down stops no others.
+const SLEEPING_CALLS_WITHOUT_PAUSE: usize = 2_048;
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+const LOOK_EVERY: Duration = Duration::from_millis(5);
+
+/// Where a request comes from, and so what it may do.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct RowOrigin {
+    /// The resource whose table has the row.
+    pub(crate) resource: String,
+    pub(crate) id: String,
+    /// When the row was inserted, by the clock of the transactions.
+    pub(crate) written_at_ms: u64,
+    /// That of the resource's `outbox_token`.
+    pub(crate) scope: Option<Scope>,
+}
+
+/// A row on its way to the node that holds its gid.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct RowToStore {
+    number: i64,
+    origin: RowOrigin,
+    text: String,
+    /// The gid of the run, of the delivery's transaction, or of the one that keeps the row.
+    gid: String,
+    is_kept: bool,
+}
+
+/// The number of a row, and whether it is stored.
+type StoredRow = (i64, Result<(), Problem>);
+
+/// Stores rows at the holder of their gids.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StoreRows {
+    rows: Vec<RowToStore>,
+    /// Whether further rows wait in the table.
+    is_backlog: bool,
+}
+
+impl Call for StoreRows {
+    const NAME: &'static str = "store-outbox-rows";
+    const MAY_REPEAT: bool = true;
+    type Response = Vec<(i64, Option<handfast_wire::Problem>)>;
+}
+
+impl StoreRows {
+    /// Carries it out at a share.
+    pub(crate) async fn at(
+        self,
+        definitions: &Definitions,
+    ) -> Result<<Self as Call>::Response, Problem> {
+        let coordinator = definitions.transactions.coordinator();
+        coordinator.role().check_holds(self.rows.iter().map(|row| &*row.gid))?;
+        let end = Instant::now() + PAUSE_MAX;
+        while self.is_backlog
+            && coordinator.api().sleeping_calls() > SLEEPING_CALLS_WITHOUT_PAUSE
+            && Instant::now() < end
+        {
+            sleep(LOOK_EVERY).await;
+        }
+        let store = async |row: &RowToStore| {
+            let stored = match row.is_kept {
+                true => Box::pin(definitions.keep_row(row)).await,
+                false => Box::pin(definitions.carry_out(&row.origin, &row.text)).await,
+            };
+            (row.number, stored.err().map(|problem| problem.wire().clone()))
+        };
+        Ok(join_all(self.rows.iter().map(store)).await)
+    }
+}
+
+impl RowOrigin {
+    fn scope(&self) -> Scope {
+        self.scope.clone().unwrap_or_default()
+    }
+
+    fn prefix(&self) -> &str {
+        let prefixes = self.scope.as_ref().and_then(Scope::prefixes);
+        prefixes.and_then(<[String]>::first).map_or("outbox-", String::as_str)
+    }
+
+    /// The gid of a start or a delivery.
+    fn gid_or_own(&self, given: Option<&String>) -> String {
+        given.cloned().unwrap_or_else(|| format!("{}{}", self.prefix(), self.id))
+    }
+
+    /// The run or transaction that a request is about.
+    fn gid_of(&self, request: &Request) -> Option<String> {
+        match request {
+            Request::Start(start) => Some(self.gid_or_own(start.gid.as_ref())),
+            Request::Deliver(delivery) => Some(self.gid_or_own(delivery.gid.as_ref())),
+            Request::Signal(signal) => Some(signal.gid.clone()),
+            Request::Cancel(cancel) => Some(cancel.gid.clone()),
+            _ => None,
+        }
+    }
+}
+
+impl RowToStore {
+    pub(crate) fn number(&self) -> i64 {
+        self.number
+    }
+
+    pub(crate) fn is_kept(&self) -> bool {
+        self.is_kept
+    }
+
+    /// The same row, for a transaction that keeps it. An application can write any id, so the gid
+    /// is made from a digest.
+    pub(crate) fn kept(self) -> Self {
+        let digest = digest(&[&self.origin.id, &self.text]);
+        Self { gid: format!("{}row-{digest}", self.origin.prefix()), is_kept: true, ..self }
+    }
+}
+
+impl Definitions {
+    /// Prepares a row. Also returns its *lanes*: rows that share one are stored in their order.
+    pub(crate) fn read_row(
+        &self,
+        number: i64,
+        origin: RowOrigin,
+        text: String,
+    ) -> (RowToStore, Vec<String>) {
+        let request = Request::parse(&text).ok();
+        let gid = request.as_ref().and_then(|request| origin.gid_of(request)).unwrap_or_default();
+        let mut lanes = vec![format!("gid {gid}")];
+        let row = RowToStore { number, origin, text, gid, is_kept: false };
+        match request {
+            Some(Request::Start(start)) => lanes.extend(self.lanes_of_start(&start, &row.gid)),
+            Some(Request::Deliver(it)) => {
+                lanes.extend(it.order_key.map(|key| format!("order {} {key}", it.resource)));
+            }
+            Some(_) => return (row.kept(), lanes),
+            None => return (row.kept(), Vec::new()),
+        }
+        (row, lanes)
+    }
+
+    /// Returns the results that are known. A row without one may be stored or not.
+    pub(crate) async fn store_rows(
+        &self,
+        rows: Vec<RowToStore>,
+        is_backlog: bool,
+    ) -> Vec<StoredRow> {
+        let call = |rows| StoreRows { rows, is_backlog };
+        let gid: fn(&RowToStore) -> &str = |row| &row.gid;
+        let role = self.transactions.coordinator().role();
+        let responses = role.call_holders((rows, gid), call, |rows| call(rows).at(self)).await;
+        let results = responses.into_iter().flatten().flatten().flatten();
+        results.map(|(number, it)| (number, it.map_or(Ok(()), |it| Err(it.into())))).collect()
+    }
+
+    /// The locks and the key for which the run of a start may wait.
+    fn lanes_of_start(&self, start: &handfast_wire::outbox::Start, gid: &str) -> Vec<String> {
+        let saga = self.sagas.version(&start.saga, start.version);
+        let Some(saga) = saga.filter(|it| handfast_saga::queues::keeps_order(&it.saga.definition))
+        else {
+            return Vec::new();
+        };
+        let input = start.input.as_ref().and_then(|input| handfast_saga::json(input.text()).ok());
+        let Ok(run) = saga.begin(Some(gid.into()), input) else { return Vec::new() };
+        let api = self.transactions.coordinator().api();
+        let input = run.input.as_ref().filter(|_| api.has_concurrency(&start.saga));
+        let key = |input| handfast_saga::queues::key_of_run(&saga.saga.definition, input, gid).ok();
+        let key = input.and_then(key).flatten().map(|key| format!("key {} {key}", start.saga));
+        run.locks.iter().map(|lock| format!("lock {lock}")).chain(key).collect()
+    }
+}
+
+/// Whether the same row may be stored later, so that it must stay in its table until then.
+pub(crate) fn may_pass(problem: &Problem) -> bool {
+    let problem = problem.wire();
+    problem.retryable || problem.status >= 500 || problem.code == codes::ON_HOLD.name
+}
+
+/// 32 hexadecimal digits.
+fn digest(texts: &[&str]) -> String {
+    let digest = Sha256::digest(serde_json::to_vec(texts).expect("a list of texts"));
+    digest[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,110 @@
+//! Turns the delivery of an outbox row into a transaction. Nothing in a row is a template, so all
+//! of its texts are escaped.
+
+use handfast_node_base::{
+    platform::context::Unlimited,
+    problem::{Problem, codes},
+};
+use handfast_node_coordinator::checks::Trace;
+use handfast_wire::{self as wire, outbox::Delivery, template};
+use serde_json::{Value as Json, json};
+
+use super::RowOrigin;
+use crate::sagas::Definitions;
+
+impl Definitions {
+    /// At the holder of its gid: returns when the log has the delivery. `text` is that of its row.
+    pub(super) async fn store_delivery(
+        &self,
+        origin: &RowOrigin,
+        mut delivery: Delivery,
+        text: &str,
+    ) -> Result<(), Problem> {
+        // A body would otherwise lose the last digits of such a number.
+        handfast_saga::json::<Json>(text)
+            .map_err(|why| Problem::new(&codes::BAD_CALL, why.to_string()))?;
+        if origin.scope.is_none() && delivery.call.as_ref().is_some_and(|call| call.sql.is_some()) {
+            let detail = format!(
+                "`do.sql`: a row runs SQL only if `resources.{}.outbox_token` is set",
+                origin.resource
+            );
+            return Err(Problem::new(&codes::WRONG_WORK, detail));
+        }
+        let delay_ms = self.time_left(origin, delivery.delay.as_deref(), delivery.delay_ms)?;
+        let now_ms = self.transactions.coordinator().transaction_time_ms();
+        // The row may have waited in its table until after its time.
+        delivery.until.take_if(|it| handfast_saga::time_ms(it).is_ok_and(|at_ms| at_ms <= now_ms));
+        delivery.call.iter_mut().for_each(escape_call);
+        delivery.message.iter_mut().for_each(escape_message);
+        delivery.until.iter_mut().for_each(escape_text);
+        let mut wanted = wire::TransactionRequest::default();
+        wanted.gid = Some(origin.gid_or_own(delivery.gid.as_ref()));
+        wanted.labels = handfast_saga::labels::checked(delivery.labels)
+            .map_err(|detail| Problem::new(&codes::BAD_LABEL, detail))?;
+        wanted.branches = vec![wire::Branch {
+            name: "deliver".into(),
+            resource: delivery.resource,
+            kind: Some(wire::BranchKind::Deliver),
+            act: delivery.call,
+            message: delivery.message,
+            order_key: delivery.order_key,
+            delay_ms: Some(delay_ms).filter(|ms| *ms > 0),
+            until: delivery.until,
+            retry: delivery.retry,
+            responses: delivery.responses,
+            ..wire::Branch::default()
+        }];
+        let scope = origin.scope();
+        scope.check_request(&wanted)?;
+        let api = self.transactions.api_within(&scope);
+        let mut begin = api.plan_transaction(wanted, &Trace::default(), &Unlimited)?;
+        api.pin_started_versions(&mut begin, 0).await?;
+        self.commit_for_row(begin, text).await
+    }
+}
+
+fn escape_call(call: &mut wire::Call) {
+    escape_text(&mut call.call);
+    call.headers.values_mut().for_each(escape_text);
+    call.body.iter_mut().for_each(escape_json);
+    call.message.iter_mut().for_each(|message| escape_message(message));
+    for parameter in call.sql.iter_mut().flatten().flat_map(|statement| &mut statement.1) {
+        if parameter.as_str().is_some_and(|text| text.contains("{{")) {
+            *parameter = json!({ "text": parameter });
+        }
+    }
+}
+
+fn escape_message(message: &mut wire::Message) {
+    let wire::Message {
+        kind,
+        subject,
+        data,
+        path,
+        to,
+        correlationid,
+        causationid,
+        format: _,
+        key,
+        headers,
+    } = message;
+    let texts = [subject, path, to, correlationid, causationid, key].into_iter().flatten();
+    texts.chain([kind]).chain(headers.values_mut()).for_each(escape_text);
+    data.iter_mut().for_each(escape_json);
+}
+
+/// Keys are never templates.
+pub(super) fn escape_json(value: &mut Json) {
+    match value {
+        Json::String(text) => escape_text(text),
+        Json::Array(items) => items.iter_mut().for_each(escape_json),
+        Json::Object(fields) => fields.values_mut().for_each(escape_json),
+        Json::Null | Json::Bool(_) | Json::Number(_) => {}
+    }
+}
+
+fn escape_text(text: &mut String) {
+    if text.contains("{{") {
+        *text = template::escape(text);
+    }
+}

@@ -1,0 +1,154 @@
+//! The statements that drain an outbox table.
+
+use std::collections::BTreeSet;
+
+use handfast_core::outbox::{ReadFloor, WriterWatch};
+use tokio_postgres::{Error, error::SqlState, types::Type};
+
+use super::connect::{Connection, Connector, refuse_shared_sessions};
+use crate::{
+    Settings,
+    outbox::{
+        OutboxFault, OutboxRow, OutboxSurvey, PAGE_ROWS, RowLimits, SHORT_BYTES, survey_query,
+    },
+    refusal::with_causes,
+};
+
+/// The table's statistics are wrong most of the time, so the planner must always use its index. A
+/// deletion that is lost only makes the node read a row again. With `row_security` off, a policy
+/// that could hide rows is an error.
+const SETTINGS: &str = "SET enable_seqscan = off; SET enable_bitmapscan = off; SET jit = off; \
+    SET synchronous_commit = off; SET row_security = off; SET statement_timeout = '120s'; \
+    SET default_transaction_isolation = 'read committed'";
+const BYTES: &str = "octet_length(request)::bigint";
+/// `infinity` and times before the year 1 must not make each read fail.
+const AGE_MS: &str = "least(greatest((extract(epoch FROM clock_timestamp())::float8 \
+    - extract(epoch FROM written_at)::float8) * 1000, 0), 1e15)::bigint";
+
+pub(crate) struct PostgresOutbox {
+    connection: Connection,
+    writers: WriterWatch<String>,
+}
+
+pub(crate) async fn connect(settings: &Settings) -> Result<PostgresOutbox, OutboxFault> {
+    let connector = Connector::new(settings).map_err(OutboxFault::Failed)?;
+    let failed = |fault: super::Fault| OutboxFault::Failed(fault.message());
+    let connection = connector.connect().await.map_err(failed)?;
+    refuse_shared_sessions(&connector, &connection.client).await.map_err(failed)?;
+    connection.client.batch_execute(SETTINGS).await?;
+    Ok(PostgresOutbox { connection, writers: WriterWatch::default() })
+}
+
+impl From<Error> for OutboxFault {
+    fn from(error: Error) -> Self {
+        let why = error.as_db_error().map_or_else(|| with_causes(&error), |it| it.message().into());
+        match error.code() {
+            Some(&SqlState::UNDEFINED_TABLE) => Self::Missing(why),
+            Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Self::Denied(why),
+            _ => Self::Failed(why),
+        }
+    }
+}
+
+impl PostgresOutbox {
+    /// Returns the owner. The insertion fails on a standby, where no row could be deleted.
+    pub(crate) async fn claim(&self, cluster: &str) -> Result<String, OutboxFault> {
+        const CLAIM: &str = "INSERT INTO handfast_outbox_owner (only_row, cluster) VALUES (1, $1) \
+                             ON CONFLICT DO NOTHING";
+        let client = &self.connection.client;
+        client.execute_typed(CLAIM, &[(&cluster, Type::TEXT)]).await?;
+        let owner =
+            client.query_typed_one("SELECT cluster FROM handfast_outbox_owner", &[]).await?;
+        Ok(owner.try_get(0)?)
+    }
+
+    /// Returns the roles that may insert, and to which anybody may belong. Default privileges can
+    /// have given them that right. The named ones are usual behind an HTTP API of the database.
+    pub(crate) async fn check(&self) -> Result<Vec<String>, OutboxFault> {
+        const OPEN_ROLES: &str = "SELECT name FROM (SELECT 'public' UNION SELECT rolname::text \
+            FROM pg_roles WHERE rolname IN ('anon', 'web_anon', 'authenticated')) AS roles (name) \
+            WHERE has_any_column_privilege(name, 'handfast_outbox', 'INSERT') ORDER BY name";
+        self.delete(&[]).await?;
+        let roles = self.connection.client.query_typed(OPEN_ROLES, &[]).await?;
+        roles.iter().map(|role| Ok(role.try_get(0)?)).collect()
+    }
+
+    /// A writer holds its lock on the table from before it gets its number until its end.
+    pub(crate) async fn settled(
+        &mut self,
+        floor: ReadFloor,
+        _: RowLimits,
+    ) -> Result<i64, OutboxFault> {
+        const WRITERS: &str = "SELECT virtualtransaction, pid IS NULL FROM pg_locks \
+            WHERE relation = 'handfast_outbox'::regclass AND mode = 'RowExclusiveLock' \
+            AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+        let rows = match self.connection.client.query_typed(WRITERS, &[]).await {
+            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => return Ok(0),
+            rows => rows?,
+        };
+        let mut writers = BTreeSet::new();
+        for row in rows {
+            // A writer that has prepared its transaction is listed under another name.
+            if row.try_get(1)? {
+                return Ok(0);
+            }
+            writers.insert(row.try_get(0)?);
+        }
+        Ok(self.writers.settled(floor.highest_seen, writers))
+    }
+
+    pub(crate) async fn read(&self, floor: i64) -> Result<Vec<OutboxRow>, OutboxFault> {
+        let query = format!(
+            "SELECT number, id::text, {AGE_MS}, {BYTES}, \
+             CASE WHEN {BYTES} <= {SHORT_BYTES} THEN request END \
+             FROM handfast_outbox WHERE number > $1 ORDER BY number LIMIT {PAGE_ROWS}"
+        );
+        let mut rows = Vec::new();
+        for row in self.connection.client.query_typed(&query, &[(&floor, Type::INT8)]).await? {
+            let key = (row.try_get(0)?, row.try_get(1)?);
+            rows.push(OutboxRow::new(key, row.try_get(2)?, row.try_get(3)?, row.try_get(4)?));
+        }
+        Ok(rows)
+    }
+
+    pub(crate) async fn requests(
+        &self,
+        numbers: &[i64],
+        bytes_max: usize,
+    ) -> Result<Vec<(i64, String)>, OutboxFault> {
+        let query = format!(
+            "SELECT number, request FROM handfast_outbox \
+             WHERE number = ANY($1) AND {BYTES} <= {bytes_max}"
+        );
+        let rows =
+            self.connection.client.query_typed(&query, &[(&numbers, Type::INT8_ARRAY)]).await?;
+        rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    }
+
+    /// By number and id, because a restored table may have other rows under these numbers.
+    pub(crate) async fn delete(&self, rows: &[&OutboxRow]) -> Result<(), OutboxFault> {
+        const DELETE: &str = "DELETE FROM handfast_outbox \
+            WHERE number = ANY($1) AND id::text = ANY($2)";
+        let numbers = Vec::from_iter(rows.iter().map(|row| row.number));
+        let ids = Vec::from_iter(rows.iter().map(|row| row.id.as_str()));
+        let client = &self.connection.client;
+        client
+            .execute_typed(DELETE, &[(&numbers, Type::INT8_ARRAY), (&ids, Type::TEXT_ARRAY)])
+            .await?;
+        Ok(())
+    }
+
+    pub(crate) async fn survey(
+        &self,
+        up_to: i64,
+        limits: RowLimits,
+    ) -> Result<OutboxSurvey, OutboxFault> {
+        let query = survey_query(BYTES, AGE_MS, up_to, limits);
+        let row = self.connection.client.query_typed_one(&query, &[]).await?;
+        let mut numbers = [None; 6];
+        for (at, number) in numbers.iter_mut().enumerate() {
+            *number = row.try_get(at + 1)?;
+        }
+        Ok(OutboxSurvey::new(row.try_get(0)?, numbers))
+    }
+}
