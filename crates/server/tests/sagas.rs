@@ -3,9 +3,11 @@
 pub mod limits;
 mod marks;
 mod outages;
+pub mod outbox;
 pub mod queues;
 mod restarts;
 mod runs;
+pub mod slots;
 mod starts;
 pub mod suspensions;
 mod unknown_fields;

@@ -1,6 +1,7 @@
 //! Workers, as their protocol shows them to the node.
 
 mod failures;
+mod keys;
 mod leases;
 mod locks;
 mod refusals;

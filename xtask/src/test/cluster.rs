@@ -55,6 +55,7 @@ const ON_FILES: &[&str] = &[
     "groups::damage_in_an_event_that_is_handled_does_not_hold_up_its_parked_stream",
     "protocols::after_a_loss_of_the_log_the_members_tell_how_a_run_ended",
     "sagas::a_disk_that_does_not_take_it_is_no_bug",
+    "sagas::outbox::bad_rows::rows_have_the_scope_of_the_tables_token",
     "sagas::what_was_kept_without_limits_is_taken_again_and_runs",
     "services::after_a_restart_too_what_is_aborted_in_line_is_not_called",
     "sessions::leases::ending::a_decision_outlasts_a_start_with_other_names",
@@ -96,6 +97,7 @@ const NOT_SPREAD: &[&str] = &[
     "responses::resources::an_abort_does_not_wait_for_its_step_that_another_calls_429_has_paused",
     // Each share has its own `waiting_max`, and counts a target's failures by itself.
     "responses::backlogs::at_waiting_max_only_new_work_for_the_backlog_is_refused",
+    "sagas::outbox::bad_rows::a_full_node_leaves_rows_in_the_table",
     "responses::backlogs::bad_messages_at_both_ends_of_a_backlog_do_not_hold_it_back",
     // It asks the owner, and only the share that has found the branch is fenced.
     "sessions::strays::a_later_branch_of_a_node_stops_this_one",

@@ -1,6 +1,7 @@
 //! Sagas that wait, and steps that are SQL, over the death of their node. Time is the test clock's.
 
 mod order;
+mod outbox;
 mod pending;
 mod queues;
 mod restart;

@@ -5,7 +5,11 @@ use serde_json::{Value as Json, json};
 
 use super::nodes::{Member, Store};
 use crate::{
-    sagas::queues::{booking, holders, order},
+    sagas::{
+        outbox::shop::{SERVERS, Shop, start},
+        queues::{booking, holders, order},
+        slots::limited,
+    },
     service::Service,
     sessions::application::Connection,
 };
@@ -59,6 +63,44 @@ async fn the_order_holds_across_shares_moves_and_a_change_of_the_owner() {
     shows(&staying, "r0", |run| run["state"] == "committed").await;
     assert_eq!(holders(&service), gids);
     joined.stop().await;
+    staying.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_and_slots_keep_their_order_across_shares_moves_and_a_change_of_the_owner() {
+    let Some((store, shop)) = Store::new().zip(Shop::new(SERVERS[0]).await) else { return };
+    let service = Service::start(|_| (200, Json::Null)).await;
+    let flags = [&shop.flags()[..], &[("resources.hall.url", &*service.url)]].concat();
+    store.spread(&flags).await;
+    let owner = store.node("a", &flags).await;
+    let staying = store.node("b", &flags).await;
+    assert_eq!(owner.send(Method::PUT, "/v1/sagas/limited", &[], limited(1, 3)).await.status, 200);
+    let gids = Vec::from_iter((0..24).rev().map(|number| format!("r{number}")));
+    let row = |gid: &String| {
+        let mut row = start(gid, "A1");
+        row["start"] = json!("limited");
+        row
+    };
+    let rows = Vec::from_iter(gids.iter().map(row));
+    let mut application = shop.application().await;
+    application.send(&[shop.insertion_of_texts(rows.iter().map(Json::to_string))]).await.unwrap();
+    let mut owner = Some(owner);
+    let mut joined = None;
+    for (paid, gid) in gids.iter().enumerate() {
+        let begun = &gids[..gids.len().min(paid + 3)];
+        shows(&staying, &begun[begun.len() - 1], |run| run["waiting"][0].is_object()).await;
+        match paid {
+            8 => joined = Some(store.node("c", &flags).await),
+            16 => owner.take().unwrap().stop().await,
+            _ => {}
+        }
+        assert!(holders(&service).iter().all(|holder| begun.contains(holder)), "at {gid}");
+        let signal = json!({ "signal": "payment", "gid": gid });
+        application.send(&[shop.insertion(&signal)]).await.unwrap();
+    }
+    shows(&staying, "r0", |run| run["state"] == "committed").await;
+    shop.is_drained().await;
+    joined.unwrap().stop().await;
     staying.stop().await;
 }
 

@@ -36,7 +36,7 @@ pub fn holders(service: &Service) -> Vec<String> {
     gids
 }
 
-async fn hall(flags: &[(&str, &str)]) -> (World, Service) {
+pub async fn hall(flags: &[(&str, &str)]) -> (World, Service) {
     let service = Service::start(|_| (200, Json::Null)).await;
     let own = [("resources.hall.url", &*service.url), ("test_clock", "true")];
     let world = World::new(&[&own[..], flags].concat());
@@ -49,20 +49,20 @@ async fn book(world: &World, gid: &str, seat: &str) {
     assert_eq!(saved.status, 200, "{}", saved.body);
 }
 
-async fn waits_for_payment(world: &World, gid: &str) -> Json {
+pub async fn waits_for_payment(world: &World, gid: &str) -> Json {
     shows(world, gid, |run| run["waiting"][0]["signal"] == "payment").await
 }
 
-async fn is_queued_behind(world: &World, gid: &str, holder: &str) -> Json {
+pub async fn is_queued_behind(world: &World, gid: &str, holder: &str) -> Json {
     shows(world, gid, |run| run["queued"]["behind"] == holder).await
 }
 
-async fn pay(world: &World, gid: &str) -> Json {
+pub async fn pay(world: &World, gid: &str) -> Json {
     let signal = json!({ "name": "payment" });
     world.post(&format!("/v1/transactions/{gid}:signal"), signal).await.body["status"].take()
 }
 
-async fn listed(world: &World, query: &str) -> Vec<Json> {
+pub async fn listed(world: &World, query: &str) -> Vec<Json> {
     let page = world.get(&format!("/v1/transactions?{query}")).await.body;
     page["transactions"].as_array().unwrap().iter().map(|line| line["gid"].clone()).collect()
 }

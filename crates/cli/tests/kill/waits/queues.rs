@@ -1,4 +1,5 @@
-//! The node dies while a queued run is recorded, and between the grant of its lock and its record.
+//! The node dies while a queued run is recorded, and between the grant of its lock or slot and its
+//! record.
 
 use serde_json::json;
 
@@ -36,4 +37,27 @@ async fn queued_runs_begin_once_and_in_order() {
     };
     let stops = ["start_stored:*", "queued_run_has_locks:*"];
     at_each((&Way::Restart, &[]), &stops, story).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slot_is_neither_lost_nor_given_twice() {
+    let story = async |site: &mut Site| {
+        let saga = json!({ "name": "order", "version": 1, "queue": { "concurrency": 1 },
+            "branches": [{ "name": "paid", "kind": "wait", "signal": "payment" }] });
+        same("the saga", site.ask("PUT", "sagas/order", &saga).await?.0, 200)?;
+        let gids = ["c", "a", "b"];
+        for gid in gids {
+            site.post("sagas/order:run", &json!({ "gid": gid, "wait": "none" }), 202).await?;
+        }
+        for (at, gid) in gids.into_iter().enumerate() {
+            site.waiting(gid, "paid").await?;
+            for later in &gids[at + 1..] {
+                same("behind", &site.comes_to(later, "running").await?["queued"]["behind"], gid)?;
+            }
+            site.post(&format!("transactions/{gid}:signal"), &json!({ "name": "payment" }), 200)
+                .await?;
+        }
+        site.comes_to("b", "committed").await.map(drop)
+    };
+    at_each((&Way::Restart, &[]), &["queued_run_has_slot:*"], story).await;
 }
