@@ -48,7 +48,7 @@ start_postgres() {
     control+=(--pgdata "$directory/data")
     claim_port postgres_port
     local create="--username=postgres --auth=trust --no-sync --encoding=UTF8 --locale=C"
-    local serve="-h 127.0.0.1 -p $postgres_port -k '' -c max_prepared_transactions=100"
+    local serve="-h 127.0.0.1 -p $postgres_port -k ''"
     in_directory "$directory" "${control[@]}" init -o "$create"
     at_end in_directory "$directory" "${control[@]}" stop --mode=immediate
     in_directory "$directory" "${control[@]}" start --log=log -o "$serve"
@@ -57,23 +57,21 @@ start_postgres() {
 
 in_directory() (cd "$1" && exec "${@:2}" >&2)
 
+# create_database BINARY
 create_database() {
     [[ $BOOKING_POSTGRES =~ ^postgres(ql)?://([^/?]*@)?([^/?]*)[^?]*(.*)$ ]] ||
         fail "BOOKING_POSTGRES is no address: write postgres://USER@HOST:PORT/DATABASE"
     local name=booking_$$_$RANDOM login=${BASH_REMATCH[2]} host=${BASH_REMATCH[3]}
     export BOOKING_DATABASE=postgres://$login$host/$name${BASH_REMATCH[4]}
     sql "$BOOKING_POSTGRES" <<< "CREATE DATABASE $name"
-    at_end drop_database "$name" "$BOOKING_DATABASE"
+    at_end drop_database "$name"
     sql "$BOOKING_DATABASE" < ../tables.sql
+    "$1" outbox schema --for postgres | sql "$BOOKING_DATABASE"
     # Without the password and the options.
     echo "database: postgres://${login:+${login%%[:@]*}@}$host/$name"
 }
 
-drop_database() {
-    sql "$2" <<< "SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts
-        WHERE database = current_database() \gexec"
-    sql "$BOOKING_POSTGRES" <<< "DROP DATABASE $1 WITH (FORCE)"
-}
+drop_database() { sql "$BOOKING_POSTGRES" <<< "DROP DATABASE $1 WITH (FORCE)"; }
 
 # keep_running NAME COMMAND...
 keep_running() {
@@ -86,6 +84,7 @@ keep_running() {
             sleep 0.2
         done
     ) &
+    echo "supervisor $1: $!"
     at_end wait $!
     at_end kill $!
 }
@@ -119,6 +118,7 @@ serve_node() {
     unset HANDFAST_SERVER
     HANDFAST_RESOURCES_DB_URL=$BOOKING_DATABASE \
         exec "$1" serve --listen "127.0.0.1:$2" --data-dir "$3" \
+        --set resources.db.outbox=true \
         --resource workers=worker: --set resources.workers.lease_ms=3000
 }
 
@@ -134,7 +134,7 @@ run_booking() {
     trap exit INT TERM HUP
 
     [ -n "${BOOKING_POSTGRES:-}" ] || start_postgres
-    create_database
+    create_database "$binary"
     [ -n "${BOOKING_PROVIDER:-}" ] || start_provider
     directory=$(mktemp -d)
     at_end rm -rf "$directory"

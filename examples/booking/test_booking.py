@@ -61,15 +61,13 @@ class Request:
 
 
 class Stage:
-    def __init__(self, process, server, provider):
+    def __init__(self, process, provider):
         self.provider, self.printed, self.accepted = provider, {}, {}
         self.http = httpx.Client(trust_env=False, timeout=60)
         threading.Thread(target=self.read_output, args=[process.stdout], daemon=True).start()
         while "application" not in self.printed:
             assert process.poll() is None, "the stage has ended"
             time.sleep(0.1)
-        address, _, self.database = self.printed["database"].rpartition("/")
-        self.server = server or address
         self.db = self.connect(autocommit=True)
 
     def read_output(self, lines):
@@ -78,7 +76,7 @@ class Stage:
             self.printed[name] = value
 
     def connect(self, **options):
-        return psycopg.connect(self.server, dbname=self.database, **options)
+        return psycopg.connect(self.printed["database"], **options)
 
     def rows(self, sql, *parameters):
         return self.db.execute(sql, parameters).fetchall()
@@ -111,9 +109,16 @@ class Stage:
         self.accepted[request.id] = request
         return response
 
+    def cancel(self, id):
+        return self.http.post(f"{self.printed['application']}/bookings/{id}/cancel")
+
+    def status(self, request):
+        return self.get("application", f"/bookings/{request.id}").json()["status"]
+
     def outcome(self, request):
         """Waits for the end of a booking, and returns `confirmed` or the reason for rejection."""
-        ended = "SELECT status, reason FROM bookings WHERE id = %s AND status <> 'pending'"
+        ended = """SELECT status, reason FROM bookings
+            WHERE id = %s AND status NOT IN ('pending', 'cancelling')"""
         [(status, reason)] = until(lambda: self.rows(ended, request.id))
         assert (status, reason is None) in [("confirmed", True), ("rejected", False)]
         return reason or status
@@ -123,6 +128,35 @@ class Stage:
 
     def charges(self, card):
         return [charge for charge in self.provider.books() if charge["card"] == card]
+
+    def kill(self, name):
+        os.kill(int(self.printed[f"process {name}"]), signal.SIGKILL)
+
+    def restart(self, name):
+        """Kills a program, and returns the id of its next process."""
+        killed = self.printed[f"process {name}"]
+        self.kill(name)
+        until(lambda: self.printed[f"process {name}"] != killed)
+        return self.printed[f"process {name}"]
+
+    def node_refuses_connections(self):
+        try:
+            self.get("node", "/healthz")
+        except httpx.TransportError as error:
+            return isinstance(error, httpx.ConnectError)
+        return False
+
+    @contextlib.contextmanager
+    def without_node(self):
+        """Kills the node, and keeps its supervisor from starting it again meanwhile."""
+        supervisor = int(self.printed["supervisor node"])
+        os.kill(supervisor, signal.SIGSTOP)
+        try:
+            self.kill("node")
+            until(self.node_refuses_connections)
+            yield
+        finally:
+            os.kill(supervisor, signal.SIGCONT)
 
     @contextlib.contextmanager
     def blocked_at(self, table, begin_work):
@@ -147,19 +181,19 @@ def provider():
 
 @pytest.fixture(scope="module")
 def stage(provider):
-    server = os.environ.get("HANDFAST_TEST_POSTGRES", "").partition(",")[0]
-    server = os.environ.get("BOOKING_POSTGRES", server)
     env = {
         **os.environ,
-        "BOOKING_POSTGRES": server,
+        # A private server has the default settings, and so no prepared transactions.
+        "BOOKING_POSTGRES": "",
         "BOOKING_PORT": "0",
         "BOOKING_PROVIDER": f"http://127.0.0.1:{provider.server_port}",
     }
     start = os.environ.get("BOOKING_START") or Path(__file__).parent / "python/start"
     with subprocess.Popen([start], env=env, stdout=subprocess.PIPE, text=True) as process:
         try:
-            stage = Stage(process, server, provider)
+            stage = Stage(process, provider)
             with stage.db, stage.http:
+                assert stage.rows("SHOW max_prepared_transactions") == [("0",)]
                 yield stage
         finally:
             process.terminate()
@@ -169,12 +203,11 @@ def check_books(stage):
     """Each confirmed booking has one charge, one ticket and one event, and no other has any."""
     requests = list(stage.accepted.values())
     confirmed = [request for request in requests if stage.outcome(request) == "confirmed"]
+    until(lambda: not stage.rows("SELECT FROM handfast_outbox"))
     until(lambda: not stage.get("node", "/v1/transactions?state=open").json()["transactions"])
 
     saved = stage.rows("SELECT id::text, customer, seat FROM bookings")
     assert sorted(saved) == sorted((each.id, each.customer, each.seat) for each in requests)
-    prepared = "SELECT gid FROM pg_prepared_xacts WHERE database = current_database()"
-    until(lambda: not stage.rows(prepared))
 
     tickets = stage.rows("SELECT booking::text, seat, charge FROM tickets")
     sold = sorted((booking, seat) for booking, seat, _ in tickets)
@@ -237,6 +270,8 @@ def test_bad_requests_book_nothing(stage):
         assert stage.post(key, json=good).status_code in (400, 422), key
     assert stage.get("application", f"/bookings/{request.id}").status_code == 404
     assert stage.get("application", "/bookings/no-uuid").status_code in (400, 404, 422)
+    assert stage.cancel(request.id).status_code == 409
+    assert stage.cancel("no-uuid").status_code in (400, 404, 422)
 
     stage.book(request)
     assert stage.outcome(request) == "confirmed"
@@ -256,23 +291,44 @@ def test_one_of_the_customers_who_race_for_a_seat_pays(stage):
     check_books(stage)
 
 
-def test_a_booking_is_cancelled_while_another_run_holds_its_seat(stage):
+def test_a_customer_cancels_while_the_seat_is_taken(stage):
     holder, cancelled = Request("A11"), Request("A11", "withdrawn", "cat")
-    gid = f"booking-{cancelled.id}"
     with stage.blocked_at("tickets", lambda: stage.book(holder)):
         stage.book(cancelled)
         assert until(lambda: stage.run(cancelled).get("queued"))["behind"] == f"booking-{holder.id}"
         listed = stage.command("tx", "ls", "--state", "queued", "--label", "customer=cat")
-        assert gid in listed
+        assert f"booking-{cancelled.id}" in listed
 
-        stage.command("tx", "abort", gid, "--reason", "she has called")
-        assert stage.outcome(cancelled) == stage.run(cancelled)["reason"]["code"]
-        assert stage.get("application", f"/bookings/{holder.id}").json()["status"] == "pending"
+        response = stage.cancel(cancelled.id)
+        assert (response.status_code, response.json()) == (202, {"id": cancelled.id})
+        assert stage.outcome(cancelled) == "cancelled"
+        assert stage.status(holder) == "pending"
         # The seat stays unsold, so that only the cancellation can keep the card from a charge.
-        stage.command("tx", "abort", f"booking-{holder.id}", "--reason", "he has called too")
-    assert stage.outcome(holder) != "confirmed"
+        assert stage.cancel(holder.id).status_code == 202
+        until(lambda: stage.run(holder).get("reason"))
+    assert stage.outcome(holder) == "cancelled"
     check_books(stage)
     assert stage.charges("withdrawn") == []
+
+
+def test_a_run_that_begins_before_its_cancellation_arrives_charges_nothing(stage):
+    holder, cancelled = Request("B9"), Request("B9", "overtaken")
+    with stage.blocked_at("tickets", lambda: stage.book(holder)):
+        stage.book(cancelled)
+        # The booking's row as a cancellation leaves it, without the request to the node.
+        stage.db.execute("UPDATE bookings SET status = 'cancelling' WHERE id = %s", [cancelled.id])
+        stage.command("tx", "abort", f"booking-{holder.id}", "--reason", "he has called")
+    assert stage.outcome(cancelled) == "cancelled"
+    assert stage.charges("overtaken") == []
+    check_books(stage)
+
+
+def test_a_confirmed_booking_cannot_be_cancelled(stage):
+    request = Request("B6")
+    stage.book(request)
+    assert stage.outcome(request) == "confirmed"
+    assert stage.cancel(request.id).status_code == 409
+    assert stage.status(request) == "confirmed"
 
 
 def test_a_declined_card_leaves_the_seat_free(stage):
@@ -304,7 +360,7 @@ def test_a_bug_pauses_runs_until_its_fix(stage):
     finally:
         stage.db.execute("ALTER TABLE tickets RENAME payment TO charge")
 
-    assert stage.get("application", f"/bookings/{resumed.id}").json()["status"] == "pending"
+    assert stage.status(resumed) == "pending"
     stage.command("tx", "retry", "--saga", "booking", "--state", "stuck", "--yes")
     assert [stage.outcome(resumed), stage.outcome(rival)] == ["confirmed", "seat taken"]
     assert [len(stage.charges("patient")), len(stage.charges("rival"))] == [1, 0]
@@ -345,9 +401,34 @@ def test_the_books_agree_after_a_kill(stage, victims, seats):
         at_insert = stage.blocked_at("bookings", lambda: threads.submit(stage.book, saving))
         response = held.enter_context(at_insert)
         for victim in victims:
-            os.kill(int(stage.printed[f"process {victim}"]), signal.SIGKILL)
+            stage.kill(victim)
     response.result()
 
     assert [stage.outcome(request) for request in requests] == ["confirmed"] * 4
     assert len(stage.provider.books()) == charges_before + 4
+    check_books(stage)
+
+
+def test_orders_and_cancellations_are_taken_while_the_node_is_down(stage):
+    orders = [Request(f"A{12 + number % 8}", "busy") for number in range(40)]
+    before_restart, cancelled = Request("B7"), Request("B8", "unwanted")
+
+    with ThreadPoolExecutor(2) as threads:
+        traffic = [threads.submit(stage.book, order) for order in orders[:32]]
+        traffic[3].result()
+        with stage.without_node():
+            stage.book(before_restart)
+            processes = {name: stage.restart(name) for name in ("app", "worker")}
+            traffic += [threads.submit(stage.book, order) for order in orders[32:]]
+            for response in traffic:
+                response.result()
+            stage.book(cancelled)
+            assert [stage.cancel(cancelled.id).status_code for _ in range(2)] == [202, 202]
+            assert stage.status(cancelled) == "cancelling"
+
+    assert Counter(map(stage.outcome, orders)) == {"confirmed": 8, "seat taken": 32}
+    assert len(stage.charges("busy")) == 8
+    assert [stage.outcome(before_restart), stage.outcome(cancelled)] == ["confirmed", "cancelled"]
+    assert stage.charges("unwanted") == []
+    assert {name: stage.printed[f"process {name}"] for name in processes} == processes
     check_books(stage)

@@ -20,20 +20,23 @@ var (
 	textForm = regexp.MustCompile(`^[^\x00-\x1f]{1,64}$`)
 
 	errNoSuchSeat = errors.New("`seat`: there is no such seat")
+	errNotOpen    = errors.New("no open booking has this id")
 )
 
 func (o *office) serve(ctx context.Context, address string) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /bookings", o.book)
+	mux.HandleFunc("POST /bookings/{id}/cancel", o.cancel)
 	mux.HandleFunc("GET /bookings/{id}", o.showBooking)
 	mux.HandleFunc("GET /free-seats", o.showFreeSeats)
-	// `book` is safe to run again, so a request that has failed or was cut off may be repeated.
+	// `book` is safe to run again, so it may run after a failure, and while the node is down.
 	handler, err := o.hf.Idempotency(mux, "booking", handfast.KeyRule{
-		Route:       "POST /bookings",
-		KeyRequired: true,
-		IfUnknown:   "run",
-		Retry:       []int{500, 503},
-		Lease:       5 * time.Second,
+		Route:           "POST /bookings",
+		KeyRequired:     true,
+		IfUnknown:       "run",
+		RunWithoutStore: true,
+		Retry:           []int{500, 503},
+		Lease:           5 * time.Second,
 	})
 	if err != nil {
 		return err
@@ -55,9 +58,8 @@ func (o *office) book(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusUnprocessableEntity, err.Error())
 		return
 	}
-	save := func(ctx context.Context, tx *handfast.Tx) error { return o.save(ctx, tx, input) }
-	_, err = o.hf.Transaction(r.Context(), handfast.Request{Deadline: 5 * time.Second}, save)
-	switch {
+	save := func(db pgx.Tx) error { return o.save(r.Context(), db, input) }
+	switch err := pgx.BeginFunc(r.Context(), o.pool, save); {
 	case errors.Is(err, errNoSuchSeat):
 		refuse(w, http.StatusUnprocessableEntity, errNoSuchSeat.Error())
 	case err != nil:
@@ -71,7 +73,7 @@ func readBooking(r *http.Request) (input bookingInput, _ error) {
 	if err := json.NewDecoder(r.Body).Decode(&input); err != nil {
 		return input, errors.New("the body must be JSON with `customer`, `seat` and `card`")
 	}
-	input.ID = strings.ToLower(handfast.KeyRunFrom(r.Context()).Key)
+	input.ID = strings.ToLower(strings.Trim(r.Header.Get("Idempotency-Key"), `"`))
 	if !uuidForm.MatchString(input.ID) {
 		return input, errors.New("`Idempotency-Key` must be a UUID")
 	}
@@ -85,12 +87,8 @@ func readBooking(r *http.Request) (input bookingInput, _ error) {
 }
 
 // save inserts the booking and starts its saga, which commit together.
-func (o *office) save(ctx context.Context, tx *handfast.Tx, input bookingInput) error {
-	db, err := o.database.Join(ctx, tx, "db")
-	if err != nil {
-		return err
-	}
-	err = db.QueryRow(ctx, "SELECT FROM seats WHERE id = $1", input.Seat).Scan()
+func (o *office) save(ctx context.Context, db pgx.Tx, input bookingInput) error {
+	err := db.QueryRow(ctx, "SELECT FROM seats WHERE id = $1", input.Seat).Scan()
 	if errors.Is(err, pgx.ErrNoRows) {
 		return errNoSuchSeat
 	} else if err != nil {
@@ -101,7 +99,37 @@ func (o *office) save(ctx context.Context, tx *handfast.Tx, input bookingInput) 
 	if err != nil || saved.RowsAffected() == 0 {
 		return err
 	}
-	return o.saga.StartIn(ctx, tx, "booking-"+input.ID, input)
+	_, err = o.saga.StartWith(ctx, o.hf.WithCommit(db), "booking-"+input.ID, input)
+	return err
+}
+
+func (o *office) cancel(w http.ResponseWriter, r *http.Request) {
+	id := strings.ToLower(r.PathValue("id"))
+	if !uuidForm.MatchString(id) {
+		refuse(w, http.StatusBadRequest, "a booking's id is a UUID")
+		return
+	}
+	save := func(db pgx.Tx) error { return o.saveCancellation(r.Context(), db, id) }
+	switch err := pgx.BeginFunc(r.Context(), o.pool, save); {
+	case errors.Is(err, errNotOpen):
+		refuse(w, http.StatusConflict, errNotOpen.Error())
+	case err != nil:
+		fail(w, err)
+	default:
+		respond(w, http.StatusAccepted, map[string]string{"id": id})
+	}
+}
+
+func (o *office) saveCancellation(ctx context.Context, db pgx.Tx, id string) error {
+	marked, err := db.Exec(ctx, `UPDATE bookings SET status = 'cancelling'
+		WHERE id = $1 AND status IN ('pending', 'cancelling')`, id)
+	if err != nil {
+		return err
+	}
+	if marked.RowsAffected() == 0 {
+		return errNotOpen
+	}
+	return o.hf.WithCommit(db).Cancel(ctx, "booking-"+id, "the customer has cancelled")
 }
 
 func (o *office) showBooking(w http.ResponseWriter, r *http.Request) {

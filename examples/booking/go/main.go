@@ -36,7 +36,9 @@ func run(args []string) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	hf, err := handfast.New(handfast.Config{URL: os.Getenv("HANDFAST_SERVER")})
+	hf, err := handfast.New(handfast.Config{
+		URL: os.Getenv("HANDFAST_SERVER"), StartWithoutNode: true, FailFast: true,
+	})
 	if err != nil {
 		return err
 	}

@@ -78,9 +78,15 @@ func declareSaga(
 }
 
 func quote(ctx context.Context, db pgx.Tx, call *bookingCall) (price int, err error) {
-	var isTaken bool
-	err = db.QueryRow(ctx, `SELECT price, EXISTS (SELECT FROM tickets WHERE seat = seats.id)
-		FROM seats WHERE id = $1`, call.Input.Seat).Scan(&price, &isTaken)
+	var isCancelled, isTaken bool
+	err = db.QueryRow(ctx, `SELECT price, status = 'cancelling',
+			EXISTS (SELECT FROM tickets WHERE seat = seats.id)
+		FROM bookings JOIN seats ON seats.id = seat WHERE bookings.id = $1`,
+		call.Input.ID).Scan(&price, &isCancelled, &isTaken)
+	// After an outage, the run can begin before the node has read its cancellation.
+	if isCancelled {
+		return 0, handfast.Refuse("cancelled")
+	}
 	if isTaken {
 		return 0, handfast.Refuse("seat taken")
 	}
@@ -104,7 +110,8 @@ func reject(ctx context.Context, db pgx.Tx, call *bookingCall) error {
 	if json.Unmarshal(call.Reason.Body, &reason) != nil || reason == "" {
 		reason = call.Reason.Code
 	}
-	_, err := db.Exec(ctx, "UPDATE bookings SET status = 'rejected', reason = $2 WHERE id = $1",
+	_, err := db.Exec(ctx, `UPDATE bookings SET status = 'rejected',
+		reason = CASE status WHEN 'cancelling' THEN 'cancelled' ELSE $2 END WHERE id = $1`,
 		call.Input.ID, reason)
 	return err
 }

@@ -6,7 +6,7 @@ from uuid import UUID
 from fastapi import FastAPI, Header, HTTPException
 from pydantic import BaseModel, Field
 from saga import BookingInput, booking
-from sqlalchemy import select
+from sqlalchemy import select, update
 from sqlalchemy.dialects.postgresql import insert
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from tables import DATABASE_URL, Booking, FreeSeats, Seat
@@ -14,13 +14,18 @@ from tables import DATABASE_URL, Booking, FreeSeats, Seat
 from handfast import AsyncHandfast
 from handfast.idempotency import AsgiMiddleware, Rule
 
-hf = AsyncHandfast()
+hf = AsyncHandfast(start_without_node=True, fail_fast=True)
 sessions = async_sessionmaker(create_async_engine(DATABASE_URL))
 app = FastAPI()
 
-# `book` is safe to run again, so a request that has failed or was cut off may be repeated.
+# `book` is safe to run again, so it may run after a failure, and while the node is down.
 rule = Rule(
-    route="POST /bookings", key_required=True, if_unknown="run", retry=[500, 503], lease_ms=5000
+    route="POST /bookings",
+    key_required=True,
+    if_unknown="run",
+    run_without_store=True,
+    retry=[500, 503],
+    lease_ms=5000,
 )
 app.add_middleware(AsgiMiddleware, hf=hf, service="booking", rules=[rule])
 
@@ -45,15 +50,25 @@ class BookingStatus(BaseModel):
 async def book(
     new: NewBooking, id: Annotated[UUID, Header(alias="Idempotency-Key")]
 ) -> dict[str, UUID]:
-    async with sessions() as db, hf.transaction(deadline=5) as tx:
-        await tx.join("db", db)
+    async with sessions.begin() as db:
         if await db.get(Seat, new.seat) is None:
             raise HTTPException(422, "`seat`: there is no such seat")
         save = insert(Booking).values(id=id, customer=new.customer, seat=new.seat)
         is_new = await db.scalar(save.on_conflict_do_nothing().returning(Booking.id))
         if is_new:
             input = BookingInput(id, new.customer, new.seat, new.card)
-            await tx.start_saga(booking, input, f"booking-{id}")
+            await hf.with_commit(db).start_saga(booking, input, f"booking-{id}")
+    return {"id": id}
+
+
+@app.post("/bookings/{id}/cancel", status_code=202)
+async def cancel(id: UUID) -> dict[str, UUID]:
+    async with sessions.begin() as db:
+        is_open = Booking.status.in_(["pending", "cancelling"])
+        mark = update(Booking).where(Booking.id == id, is_open).values(status="cancelling")
+        if await db.scalar(mark.returning(Booking.id)) is None:
+            raise HTTPException(409, "no open booking has this id")
+        await hf.with_commit(db).cancel(f"booking-{id}", reason="the customer has cancelled")
     return {"id": id}
 
 

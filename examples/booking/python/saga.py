@@ -37,6 +37,9 @@ booking = Saga(
 
 @booking.transaction(compensation="easy")
 def quote(input: BookingInput, db: Session) -> int:
+    # After an outage, the run can begin before the node has read its cancellation.
+    if db.get_one(Booking, input.id).status == "cancelling":
+        raise Refused("cancelled")
     if db.scalar(select(Ticket.booking).where(Ticket.seat == input.seat)):
         raise Refused("seat taken")
     return db.get_one(Seat, input.seat).price
@@ -89,5 +92,5 @@ def confirm(input: BookingInput, db: Session) -> None:
 @booking.after_abort
 def reject(input: BookingInput, reason: dict[str, Any], db: Session) -> None:
     row = db.get_one(Booking, input.id)
+    row.reason = "cancelled" if row.status == "cancelling" else reason.get("body") or reason["code"]
     row.status = "rejected"
-    row.reason = reason.get("body") or reason["code"]

@@ -1,6 +1,6 @@
 //! The routes for customers.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use axum::{
     Json, Router,
@@ -10,7 +10,7 @@ use axum::{
     routing::{get, post},
 };
 use handfast_client::{
-    Handfast, Open,
+    Handfast,
     idempotency::{Idempotency, Node, Rule},
     wire::IfUnknown,
     worker::Saga,
@@ -37,17 +37,19 @@ struct BookingRequest {
 }
 
 pub fn routes(hf: Handfast, pool: PgPool, saga: Saga<Booking>) -> Result<Router, Error> {
-    // `book` is safe to run again, so a request that has failed or was cut off may be repeated.
+    // `book` is safe to run again, so it may run after a failure, and while the node is down.
     let idempotency = Idempotency::new(Node::new(hf.clone(), "booking")).rule(Rule {
         route: "POST /bookings".into(),
         key_required: true,
         if_unknown: IfUnknown::Run,
+        run_without_store: true,
         retry: vec![500, 503],
         lease_ms: Some(5_000),
         ..Rule::default()
     })?;
     Ok(Router::new()
         .route("/bookings", post(book).layer(idempotency))
+        .route("/bookings/{id}/cancel", post(cancel))
         .route("/bookings/{id}", get(show_booking))
         .route("/free-seats", get(show_free_seats))
         .with_state(Office { hf, pool, saga }))
@@ -70,33 +72,32 @@ async fn book(
     known_seat.fetch_optional(&pool).await?.ok_or(Problem::Invalid("there is no such seat"))?;
 
     let booking = Booking { id, customer, seat, card };
-    let transaction = hf.new_transaction().deadline(Duration::from_secs(5));
-    let ran =
-        transaction.run_with(async |tx: &Open| save(tx, &pool, &saga, &booking).await).await?;
-    match ran.returned {
-        _ if ran.outcome.is_committed() => {
-            Ok((StatusCode::ACCEPTED, Json(json!({ "id": booking.id }))))
-        }
-        Some(Err(error)) => Err(Problem::Failed(error)),
-        _ => Err(format!("the booking is not known to be saved: {:?}", ran.outcome).into()),
-    }
-}
-
-/// Inserts the booking and starts its saga, which commit together.
-async fn save(
-    tx: &Open,
-    pool: &PgPool,
-    saga: &Saga<Booking>,
-    booking: &Booking,
-) -> Result<(), Error> {
-    let mut db = tx.join("db", "db", pool).await?;
+    let mut db = pool.begin().await?;
     let insert = "INSERT INTO bookings (id, customer, seat) VALUES ($1::uuid, $2, $3) \
                   ON CONFLICT (id) DO NOTHING";
     let insert = query(insert).bind(&booking.id).bind(&booking.customer).bind(&booking.seat);
     if insert.execute(&mut *db).await?.rows_affected() == 1 {
-        saga.start_in(tx, &format!("booking-{}", booking.id), booking).await?;
+        let gid = format!("booking-{}", booking.id);
+        hf.with_commit(&mut db).start_saga(&saga, gid.as_str(), &booking).await?;
     }
-    Ok(db.prepare().await?)
+    db.commit().await?;
+    Ok((StatusCode::ACCEPTED, Json(json!({ "id": booking.id }))))
+}
+
+async fn cancel(
+    State(Office { hf, pool, .. }): State<Office>,
+    Path(id): Path<String>,
+) -> Result<(StatusCode, Json<Value>), Problem> {
+    let id = Uuid::parse_str(&id).map_err(|_| Problem::NoBooking)?.to_string();
+    let mut db = pool.begin().await?;
+    let mark = "UPDATE bookings SET status = 'cancelling' \
+                WHERE id = $1::uuid AND status IN ('pending', 'cancelling')";
+    if query(mark).bind(&id).execute(&mut *db).await?.rows_affected() == 0 {
+        return Err(Problem::NotOpen);
+    }
+    hf.with_commit(&mut db).cancel(&format!("booking-{id}"), "the customer has cancelled").await?;
+    db.commit().await?;
+    Ok((StatusCode::ACCEPTED, Json(json!({ "id": id }))))
 }
 
 async fn show_booking(
@@ -122,6 +123,7 @@ async fn show_free_seats(
 enum Problem {
     Invalid(&'static str),
     NoBooking,
+    NotOpen,
     Failed(Error),
 }
 
@@ -136,6 +138,7 @@ impl IntoResponse for Problem {
         let (status, detail) = match self {
             Self::Invalid(why) => (StatusCode::UNPROCESSABLE_ENTITY, why),
             Self::NoBooking => (StatusCode::NOT_FOUND, "there is no such booking"),
+            Self::NotOpen => (StatusCode::CONFLICT, "no open booking has this id"),
             Self::Failed(error) => {
                 tracing::error!(%error, "a request has failed");
                 (StatusCode::SERVICE_UNAVAILABLE, "send the same request again")

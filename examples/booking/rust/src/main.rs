@@ -23,7 +23,8 @@ async fn main() -> Result<(), Error> {
     let program = env::args().nth(1).filter(|name| name == "app" || name == "worker");
     let program = program.ok_or(USAGE)?;
 
-    let hf = Handfast::builder(&variable("HANDFAST_SERVER")?).literal_strings(true).build()?;
+    let node = variable("HANDFAST_SERVER")?;
+    let hf = Handfast::builder(&node).start_without_node(true).fail_fast(true).build()?;
     let pool = PgPool::connect(&variable("BOOKING_DATABASE")?).await?;
     let saga = saga::declare(&pool, CardProvider::new(variable("BOOKING_PROVIDER")?));
 

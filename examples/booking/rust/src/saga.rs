@@ -66,9 +66,14 @@ pub fn declare(pool: &PgPool, provider: CardProvider) -> Saga<Booking> {
 }
 
 async fn quote(cx: Context<Booking>, db: &mut PgConnection) -> Result<i32, Failure> {
-    let read = "SELECT price, EXISTS (SELECT FROM tickets WHERE seat = seats.id) \
-                FROM seats WHERE id = $1";
-    let (price, is_taken) = query_as(read).bind(&cx.input.seat).fetch_one(db).await?;
+    let read = "SELECT price, status = 'cancelling', \
+                EXISTS (SELECT FROM tickets WHERE seat = seats.id) \
+                FROM bookings JOIN seats ON seats.id = seat WHERE bookings.id = $1::uuid";
+    let (price, is_cancelled, is_taken) = query_as(read).bind(&cx.input.id).fetch_one(db).await?;
+    // After an outage, the run can begin before the node has read its cancellation.
+    if is_cancelled {
+        return Err(Failure::refusal("cancelled"));
+    }
     if is_taken { Err(Failure::refusal("seat taken")) } else { Ok(price) }
 }
 
@@ -87,7 +92,9 @@ async fn reject(cx: Context<Booking>, db: &mut PgConnection) -> Result<(), Failu
     let abort = cx.reason().ok_or("the run has not aborted")?;
     // Only a refusal has a body.
     let reason = abort.body.as_ref().and_then(|body| body.as_str()).unwrap_or(&abort.code);
-    let update = query("UPDATE bookings SET status = 'rejected', reason = $2 WHERE id = $1::uuid");
-    update.bind(&cx.input.id).bind(reason).execute(db).await?;
+    let update = "UPDATE bookings SET status = 'rejected', \
+                  reason = CASE status WHEN 'cancelling' THEN 'cancelled' ELSE $2 END \
+                  WHERE id = $1::uuid";
+    query(update).bind(&cx.input.id).bind(reason).execute(db).await?;
     Ok(())
 }

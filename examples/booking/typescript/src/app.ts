@@ -1,21 +1,22 @@
 // The ticket office's HTTP API.
 
 import express from "express";
-import { Handfast, type KeyRule } from "handfast";
+import { Handfast, type KeyRule, localTransaction } from "handfast";
 import { idempotency, keepBody } from "handfast/express";
 import { z } from "zod";
 
 import { booking } from "./saga.js";
 import { pool, setting } from "./settings.js";
 
-const hf = new Handfast();
+const hf = new Handfast(undefined, { startWithoutNode: true, failFast: true });
 const app = express();
 
-// The handler is safe to run again, so a request that has failed or was cut off may be repeated.
+// The handler is safe to run again, so it may run after a failure, and while the node is down.
 const rule: KeyRule = {
   route: "POST /bookings",
   keyRequired: true,
   ifUnknown: "run",
+  runWithoutStore: true,
   retry: [500, 503],
   leaseMs: 5000,
 };
@@ -34,21 +35,30 @@ app.post("/bookings", async (request, response) => {
     response.status(422).json({ error: "`seat`: there is no such seat" });
     return;
   }
-  await hf.transaction(
-    undefined,
-    async (tx) => {
-      const db = await tx.join("db", pool);
-      const saved = await db.query(
-        "INSERT INTO bookings (id, customer, seat) VALUES ($1, $2, $3) ON CONFLICT (id) DO NOTHING",
-        [id, customer, seat],
-      );
-      if (saved.rowCount) {
-        await tx.startSaga(booking, { gid: `booking-${id}`, input: { id, customer, seat, card } });
-      }
-    },
-    { deadlineMs: 5000 },
-  );
+  await localTransaction(pool, async (db) => {
+    const saved = await db.query(
+      "INSERT INTO bookings (id, customer, seat) VALUES ($1, $2, $3) ON CONFLICT (id) DO NOTHING",
+      [id, customer, seat],
+    );
+    if (saved.rowCount) {
+      const input = { id, customer, seat, card };
+      await hf.withCommit(db).startSaga(booking, { gid: `booking-${id}`, input });
+    }
+  });
   response.status(202).json({ id });
+});
+
+app.post("/bookings/:id/cancel", async (request, response) => {
+  const id = Id.parse(request.params.id);
+  const mark = `UPDATE bookings SET status = 'cancelling'
+    WHERE id = $1 AND status IN ('pending', 'cancelling')`;
+  const isOpen = await localTransaction(pool, async (db) => {
+    if (!(await db.query(mark, [id])).rowCount) return false;
+    await hf.withCommit(db).cancel(`booking-${id}`, "the customer has cancelled");
+    return true;
+  });
+  if (isOpen) response.status(202).json({ id });
+  else response.status(409).json({ error: "no open booking has this id" });
 });
 
 app.get("/bookings/:id", async (request, response) => {

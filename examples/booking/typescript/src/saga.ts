@@ -26,6 +26,9 @@ export const booking = saga("booking", {
   .transaction("quote", {
     compensation: "easy",
     async do({ input, db }) {
+      // After an outage, the run can begin before the node has read its cancellation.
+      const cancelled = "SELECT FROM bookings WHERE id = $1 AND status = 'cancelling'";
+      if ((await db.query(cancelled, [input.id])).rowCount) throw new Refusal("cancelled");
       const { rows } = await db.query<{ price: number }>(
         "SELECT price FROM seats WHERE id = $1 AND NOT EXISTS (SELECT FROM tickets WHERE seat = $1)",
         [input.seat],
@@ -72,7 +75,8 @@ export const booking = saga("booking", {
   })
   .afterAbort("reject", {
     async do({ input, reason, db }) {
-      const update = "UPDATE bookings SET status = 'rejected', reason = $2 WHERE id = $1";
+      const update = `UPDATE bookings SET status = 'rejected',
+        reason = CASE status WHEN 'cancelling' THEN 'cancelled' ELSE $2 END WHERE id = $1`;
       await db.query(update, [input.id, reason.body ?? reason.code]);
     },
   });

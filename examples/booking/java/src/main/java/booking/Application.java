@@ -13,12 +13,13 @@ public class Application {
     SpringApplication.run(Application.class, args);
   }
 
-  /** Saving a booking is safe to repeat, so a request that has failed or was cut off runs again. */
+  /** Saving a booking is safe to repeat, so it may run after a failure, and without the node. */
   @Bean
   KeyRule bookingKeys() {
     return KeyRule.of("POST /bookings")
         .keyRequired()
         .runIfUnknown()
+        .runWithoutStore()
         .retry(500, 503)
         .lease(Duration.ofSeconds(5));
   }

@@ -9,25 +9,20 @@ import javax.sql.DataSource;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Profile;
-import org.springframework.jdbc.core.simple.JdbcClient;
 
 /** The read model, which the worker keeps. */
 @Profile("worker")
 @Configuration(proxyBeanMethods = false)
 class FreeSeats {
-  private static final String COUNT_TICKET =
-      "UPDATE free_seats SET free = free - 1 WHERE section = (SELECT section FROM seats WHERE id ="
-          + " ?)";
-
   record TicketIssued(UUID booking, String seat, String customer) {}
 
   @Bean
-  ReadModel freeSeatsModel(Handfast hf, DataSource source, JdbcClient db) {
+  ReadModel freeSeatsModel(Handfast hf, DataSource source) {
     return ReadModel.of(
         hf,
         "free_seats",
         EventFilter.all().types("TicketIssued"),
         Database.of(source),
-        (sql, event) -> db.sql(COUNT_TICKET).param(event.data(TicketIssued.class).seat()).update());
+        (sql, event) -> new Tickets(sql).countAsSold(event.data(TicketIssued.class).seat()));
   }
 }

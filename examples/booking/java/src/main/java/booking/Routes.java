@@ -1,8 +1,8 @@
 package booking;
 
 import booking.BookingSaga.Input;
+import dev.handfast.WithCommit;
 import dev.handfast.saga.Saga;
-import dev.handfast.spring.HandfastTransactionManager;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.UUID;
@@ -25,23 +25,23 @@ import org.springframework.web.server.ResponseStatusException;
 @RestController
 class Routes {
   private final JdbcClient db;
-  private final HandfastTransactionManager transactions;
+  private final WithCommit withCommit;
   private final Saga<Input> saga;
 
   record NewBooking(String customer, String seat, String card) {}
 
   record Booking(UUID id, String customer, String seat, String status, String reason) {}
 
-  Routes(JdbcClient db, HandfastTransactionManager transactions, Saga<Input> saga) {
+  Routes(JdbcClient db, WithCommit withCommit, Saga<Input> saga) {
     this.db = db;
-    this.transactions = transactions;
+    this.withCommit = withCommit;
     this.saga = saga;
   }
 
   /** Saves the booking and starts its saga, in one commit. */
   @PostMapping("/bookings")
   @ResponseStatus(HttpStatus.ACCEPTED)
-  @Transactional(timeout = 5)
+  @Transactional
   Map<String, UUID> book(@RequestHeader("Idempotency-Key") UUID id, @RequestBody NewBooking body) {
     Input input =
         new Input(
@@ -63,8 +63,24 @@ class Routes {
             .params(id, input.customer(), input.seat())
             .update();
     if (inserted == 1) {
-      saga.start(transactions.current(), "booking-" + id, input);
+      saga.start(withCommit, "booking-" + id, input);
     }
+    return Map.of("id", id);
+  }
+
+  @PostMapping("/bookings/{id}/cancel")
+  @ResponseStatus(HttpStatus.ACCEPTED)
+  @Transactional
+  Map<String, UUID> cancel(@PathVariable UUID id) {
+    String mark =
+        """
+        UPDATE bookings SET status = 'cancelling'
+        WHERE id = ? AND status IN ('pending', 'cancelling')
+        """;
+    if (db.sql(mark).param(id).update() == 0) {
+      throw new ResponseStatusException(HttpStatus.CONFLICT, "no open booking has this id");
+    }
+    withCommit.cancel("booking-" + id, "the customer has cancelled");
     return Map.of("id", id);
   }
 

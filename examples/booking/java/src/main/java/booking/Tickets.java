@@ -2,19 +2,25 @@ package booking;
 
 import booking.BookingSaga.Input;
 import dev.handfast.service.Refused;
+import java.sql.Connection;
 import org.springframework.jdbc.core.simple.JdbcClient;
-import org.springframework.stereotype.Component;
+import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 
-/** The saga's work in the database. Each method runs in the transaction of its step. */
-@Component
+/** The worker's statements, in the transaction of one step or event. */
 class Tickets {
   private final JdbcClient db;
 
-  Tickets(JdbcClient db) {
-    this.db = db;
+  /** Spring's own {@code JdbcClient} would take another connection, and commit by itself. */
+  Tickets(Connection sql) {
+    db = JdbcClient.create(new SingleConnectionDataSource(sql, true));
   }
 
   int quote(Input input) {
+    // After an outage, the run can begin before the node has read its cancellation.
+    String cancelled = "SELECT status = 'cancelling' FROM bookings WHERE id = ?";
+    if (db.sql(cancelled).param(input.id()).query(Boolean.class).single()) {
+      throw new Refused("cancelled");
+    }
     String free = "SELECT price FROM seats WHERE id = ? AND id NOT IN (SELECT seat FROM tickets)";
     return db.sql(free)
         .param(input.seat())
@@ -40,8 +46,20 @@ class Tickets {
   }
 
   void reject(Input input, String reason) {
-    db.sql("UPDATE bookings SET status = 'rejected', reason = ? WHERE id = ?")
-        .params(reason, input.id())
-        .update();
+    String reject =
+        """
+        UPDATE bookings SET status = 'rejected',
+        reason = CASE status WHEN 'cancelling' THEN 'cancelled' ELSE ? END WHERE id = ?
+        """;
+    db.sql(reject).params(reason, input.id()).update();
+  }
+
+  void countAsSold(String seat) {
+    String count =
+        """
+        UPDATE free_seats SET free = free - 1
+        WHERE section = (SELECT section FROM seats WHERE id = ?)
+        """;
+    db.sql(count).param(seat).update();
   }
 }
