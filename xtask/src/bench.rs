@@ -1,6 +1,7 @@
 //! The task `bench`: builds the programs as for production, starts private servers, and runs
 //! `handfast-bench` with them.
 
+mod outbox;
 mod sdks;
 
 use std::{fs, time::Duration};
@@ -28,7 +29,9 @@ pub struct Options {
     /// `isolation`, `sessions` (or `sessions/postgres` and `/mysql` for open transactions, and
     /// `/go`, `/go-mysql`, `/python`, `/typescript` and `/spring` for leases) and `brokers` (or
     /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named, as do `cluster/steady`,
-    /// `backlog` and `labels`.
+    /// `backlog`, `labels`, `queues` (or `queues/unfilled`, `/serial`, `/memory`, `/draining`),
+    /// `queues/draining-keys` and `outbox` (or `outbox/go`, `/python`, `/latency`, `/idle`,
+    /// `/direct`, `/dbos`, `/draining`, `/snapshot`).
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
@@ -72,6 +75,27 @@ pub struct Options {
     /// The storage of `labels`.
     #[arg(long, value_parser = ["directory", "store"])]
     labels_on: Option<String>,
+    /// The queued runs in `queues`.
+    #[arg(long)]
+    queues_runs: Option<u64>,
+    /// The queued runs with whose draining `queues` compares.
+    #[arg(long)]
+    queues_baseline_runs: Option<u64>,
+    /// The storage of `queues`.
+    #[arg(long, value_parser = ["directory", "store", "spread"])]
+    queues_on: Option<String>,
+    /// The rows of the large table in `outbox`.
+    #[arg(long)]
+    outbox_rows: Option<u64>,
+    /// The rows of the table that `outbox` compares with that one, with direct starts and DBOS.
+    #[arg(long)]
+    outbox_baseline_rows: Option<u64>,
+    /// The workflows in each measurement of DBOS's queue.
+    #[arg(long)]
+    outbox_dbos_rows: Option<u64>,
+    /// The database of the table in `outbox`.
+    #[arg(long, value_parser = ["postgres", "mariadb"])]
+    outbox_on: Option<String>,
     /// The ways that `sessions` measures, with commas between them: hand, hand-in-turn,
     /// four-requests, two-requests, client.
     #[arg(long)]
@@ -82,6 +106,9 @@ pub struct Options {
     /// A `handfast` to measure instead of the one that is built.
     #[arg(long)]
     binary: Option<std::path::PathBuf>,
+    /// A `handfast-bench` to run instead of the one that is built.
+    #[arg(long)]
+    bench_binary: Option<std::path::PathBuf>,
     /// An earlier `handfast`, with which `isolation` and `cluster/steady` compare this one.
     #[arg(long)]
     earlier: Option<std::path::PathBuf>,
@@ -100,14 +127,16 @@ pub fn run(options: &Options) -> Result<()> {
     let target = repo::target_directory()?;
     let wanted = |name: &str| options.only.is_empty() || options.only.iter().any(|one| one == name);
     let yardsticks = Yardsticks::find(&target, wanted, &interrupt)?;
-    let servers = Servers::start(&ServerOptions::of(kinds(&options.only)), &interrupt)?;
+    let outbox_programs = outbox::install(&options.only, &target, &interrupt)?;
+    let servers = Servers::start(&ServerOptions::of(kinds(options)), &interrupt)?;
     let programs = target.join(&options.profile);
     let binary = options.binary.clone().unwrap_or_else(|| programs.join("handfast"));
     sdks::run(options, &fs::canonicalize(&binary)?, &servers, &interrupt)?;
     if only_sdks {
         return Ok(());
     }
-    let mut bench = std::process::Command::new(programs.join("handfast-bench"));
+    let built = programs.join("handfast-bench");
+    let mut bench = std::process::Command::new(options.bench_binary.as_ref().unwrap_or(&built));
     bench.args(&options.only).envs(servers.variables());
     bench.args(["--rounds", &options.rounds.to_string()]);
     bench.args(["--seconds", &options.seconds.to_string()]);
@@ -124,6 +153,14 @@ pub fn run(options: &Options) -> Result<()> {
         .args(options.backlog_payloads.as_ref().map(|sizes| format!("--backlog-payloads={sizes}")));
     bench.args(options.labels_runs.as_ref().map(|runs| format!("--labels-runs={runs}")));
     bench.args(options.labels_on.as_ref().map(|storage| format!("--labels-on={storage}")));
+    bench.args(options.queues_runs.map(|runs| format!("--queues-runs={runs}")));
+    bench.args(options.queues_baseline_runs.map(|runs| format!("--queues-baseline-runs={runs}")));
+    bench.args(options.queues_on.as_ref().map(|storage| format!("--queues-on={storage}")));
+    bench.args(options.outbox_rows.map(|rows| format!("--outbox-rows={rows}")));
+    bench.args(options.outbox_baseline_rows.map(|rows| format!("--outbox-baseline-rows={rows}")));
+    bench.args(options.outbox_dbos_rows.map(|rows| format!("--outbox-dbos-rows={rows}")));
+    bench.args(options.outbox_on.as_ref().map(|database| format!("--outbox-on={database}")));
+    bench.args(outbox_programs.map(|path| format!("--outbox-programs={}", path.display())));
     bench.args(options.ways.as_ref().map(|ways| format!("--ways={ways}")));
     bench.args(options.callers.as_ref().map(|callers| format!("--callers={callers}")));
     bench.args(options.earlier.as_ref().map(|path| format!("--earlier={}", path.display())));
@@ -142,7 +179,8 @@ pub fn run(options: &Options) -> Result<()> {
 /// One after the other: in one build, the program would get the features of the benchmarks' crates.
 fn build(options: &Options, interrupt: &Interrupt) -> Result<()> {
     let program = options.binary.is_none().then_some("handfast-cli");
-    for package in program.into_iter().chain(["handfast-bench"]) {
+    let bench = options.bench_binary.is_none().then_some("handfast-bench");
+    for package in program.into_iter().chain(bench) {
         let mut build = repo::cargo();
         build.args(["build", "--profile", &options.profile, "--package", package]);
         if !follow(&mut build, interrupt, BUILD_WITHIN, |_, line| eprintln!("{line}"))?.success() {
@@ -153,7 +191,7 @@ fn build(options: &Options, interrupt: &Interrupt) -> Result<()> {
 }
 
 /// The servers that these benchmarks need.
-fn kinds(only: &[String]) -> Vec<&'static Kind> {
+fn kinds(Options { only, outbox_on, .. }: &Options) -> Vec<&'static Kind> {
     let named = |name: &str| only.iter().any(|one| one == name);
     let mut kinds = Vec::from(BROKERS);
     kinds.retain(|it| named("brokers") || named(&format!("brokers/{}", it.name.to_lowercase())));
@@ -161,7 +199,10 @@ fn kinds(only: &[String]) -> Vec<&'static Kind> {
         kinds.extend([&POSTGRES; 2]);
     }
     let with_mariadb = ["contention", "contention/mariadb", "sessions", "sessions/mysql"];
-    if only.is_empty() || with_mariadb.into_iter().any(named) || only.iter().any(|it| sdks::has(it))
+    if only.is_empty()
+        || with_mariadb.into_iter().any(named)
+        || only.iter().any(|it| sdks::has(it))
+        || outbox_on.as_deref() == Some("mariadb")
     {
         kinds.push(&MARIADB);
     }

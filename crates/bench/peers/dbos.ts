@@ -1,5 +1,6 @@
 // The saga as a DBOS workflow. DBOS is a library, so this program takes the callers' requests
 // itself, and runs each workflow at once, without a queue. The gid is the id of the workflow.
+// A request to `/queue` sets up a queue instead, which the benchmark fills by SQL.
 
 import { type IncomingMessage, createServer } from "node:http";
 import { json } from "node:stream/consumers";
@@ -8,6 +9,11 @@ import { DBOS } from "@dbos-inc/dbos-sdk";
 
 import { Refusal, call } from "./service.js";
 import { HOST, setting } from "./settings.js";
+
+interface QueueSettings {
+  workerConcurrency: number;
+  minPollingIntervalMs: number;
+}
 
 /** Calls the service in a durable step, with retries. */
 function step(action: string, gid: string): Promise<void> {
@@ -39,6 +45,11 @@ async function run(gid: string): Promise<string> {
 const saga = DBOS.registerWorkflow(run, { name: "saga" });
 
 async function handle(request: IncomingMessage): Promise<string> {
+  if (request.url === "/queue") {
+    const options = (await json(request)) as QueueSettings;
+    const queue = await DBOS.registerQueue("sagas", { ...options, onConflict: "always_update" });
+    return queue.name;
+  }
   const { gid } = (await json(request)) as { gid: string };
   return DBOS.withNextWorkflowID(gid, () => saga(gid));
 }

@@ -3,7 +3,6 @@
 //! The nodes are filled, measured, killed and started again. Then the target returns. A refusal, a
 //! missing call, or a delivery out of order ends the benchmark.
 
-mod site;
 mod target;
 
 use std::{
@@ -14,21 +13,18 @@ use std::{
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 
-use self::{
-    site::{Site, Topology},
-    target::{Kind, ORDER_KEYS, Target},
-};
+use self::target::{Kind, ORDER_KEYS, Target};
 use crate::{
     Args, Line, Result, median,
-    saga::{CLIENTS, Gid, HANDFAST},
+    node::free_port,
+    saga::{CLIENTS, Gid, HANDFAST, Service},
+    site::{SETTLE, Site, Topology},
 };
 
 /// The payload of the waiting sagas with which every backlog is compared.
 const WAITING_PAYLOAD_BYTES: usize = 100;
 /// Most runs with which the rate without a backlog is measured.
 const BASELINE_RUNS_MAX: usize = 50_000;
-/// Lets the log's checkpoint pass before a node is measured.
-const SETTLE: Duration = Duration::from_secs(7);
 
 /// The cases to measure.
 #[derive(clap::Args)]
@@ -71,10 +67,21 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     Ok(lines)
 }
 
+/// Nodes with a saga `backlog` of these branches, the service `noop`, which is up, and the service
+/// `mail`, at whose port nothing listens yet.
+async fn start_site(args: &Args, mail_port: u16, branches: &[Value]) -> Result<Site> {
+    let flags = vec![
+        format!("--resource={}", Service::start(0)?.resource()),
+        format!("--resource=mail=service+http://127.0.0.1:{mail_port}"),
+    ];
+    let saga = json!({ "name": "backlog", "version": 1, "branches": branches });
+    Site::start(args, args.backlog_cases.topology, flags, &[saga]).await
+}
+
 /// The memory that so many waiting sagas add to empty nodes.
 async fn waiting_sagas_mib(args: &Args, runs: usize) -> Result<f64> {
     let wait = json!({ "name": "paid", "kind": "wait", "signal": "paid", "within": "30d" });
-    let site = Site::start(args, &[wait, Kind::Workers.branch()]).await?;
+    let site = start_site(args, free_port()?, &[wait, Kind::Workers.branch()]).await?;
     let empty_mib = site.resident_mib()?;
     begin(&site, 0..runs, WAITING_PAYLOAD_BYTES, &json!("none")).await?;
     tokio::time::sleep(SETTLE).await;
@@ -84,7 +91,8 @@ async fn waiting_sagas_mib(args: &Args, runs: usize) -> Result<f64> {
 impl Case {
     async fn measure(self, args: &Args, waiting_mib: f64) -> Result<Vec<Line>> {
         let runs = self.runs as f64;
-        let mut site = Site::start(args, &[self.kind.branch()]).await?;
+        let mail_port = free_port()?;
+        let mut site = start_site(args, mail_port, &[self.kind.branch()]).await?;
         let empty_idle = idle(args, &site).await?;
         let empty_mib = site.resident_mib()?;
         self.begin(&site, 0..self.runs).await?;
@@ -108,7 +116,7 @@ impl Case {
         add("most memory of that start", [site.peak_mib()?, full_mib], unit, "near 1");
 
         let more = self.runs.min(BASELINE_RUNS_MAX);
-        let mut target = Target::start(self.kind, &site, self.runs + more).await?;
+        let mut target = Target::start(self.kind, &site, mail_port, self.runs + more).await?;
         // Workers get no call for one lease after a start, which is no part of the rate.
         target.until_arrived(1).await?;
         let returned = Instant::now();

@@ -21,10 +21,14 @@ mod labels;
 mod link;
 mod locks;
 mod node;
+mod orders;
+mod outbox;
+mod queues;
 mod recovery;
 mod saga;
 mod sessions;
 mod shards;
+mod site;
 mod waiting;
 
 use std::path::PathBuf;
@@ -51,7 +55,8 @@ struct Args {
     /// `/handover`, `/sagas` and `/scale`. `cluster/steady`, `console`,
     /// `console/postgres`, `waiting`, `isolation`, `backlog`, `labels`, `sessions` (or
     /// `sessions/postgres`, `/mysql`) and `brokers` (or `brokers/kafka`, `/rabbitmq`, `/nats`) run
-    /// only if they are named.
+    /// only if they are named, as do `queues` and `outbox`, whose parts
+    /// docs/internals/benchmarks.md lists.
     only: Vec<String>,
     /// The binary to measure.
     #[arg(long)]
@@ -129,6 +134,10 @@ struct Args {
     #[command(flatten)]
     labels: labels::Options,
     #[command(flatten)]
+    outbox: outbox::Options,
+    #[command(flatten)]
+    queues: queues::Options,
+    #[command(flatten)]
     sessions: sessions::Options,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
@@ -136,6 +145,13 @@ struct Args {
     /// Length of one round, in seconds.
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
+}
+
+impl Args {
+    /// Whether this part of a benchmark is named, by itself or with its benchmark.
+    fn names_part(&self, benchmark: &str, part: &str) -> bool {
+        self.only.iter().any(|only| only == benchmark || *only == format!("{benchmark}/{part}"))
+    }
 }
 
 /// One line of the report.
@@ -156,6 +172,13 @@ impl Line {
     /// Handfast's figure divided by the yardstick's.
     pub fn ratio(&self) -> f64 {
         self.ours / self.yardstick
+    }
+
+    /// A line that is also printed at once, for a benchmark that takes many minutes.
+    fn printed(what: String, figures: [f64; 2], unit: &'static str, aim: &'static str) -> Self {
+        let [ours, yardstick] = figures;
+        eprintln!("{what}: {ours:.1} and {yardstick:.1} {unit}");
+        Self { what, ours, yardstick, unit, aim }
     }
 }
 
@@ -250,6 +273,8 @@ fn measure_sagas(args: &Args, runtime: &Runtime, one_thread: &Runtime) -> Result
     if named("waiting") {
         lines.extend(one_thread.block_on(waiting::run(args))?);
     }
+    lines.extend(one_thread.block_on(queues::run(args))?);
+    lines.extend(one_thread.block_on(outbox::run(args))?);
     lines.extend(one_thread.block_on(brokers::run(args))?);
     if args.only.is_empty() || named("saga") {
         eprintln!("saga: two steps over a service, against dtmrs, Restate and DBOS …");

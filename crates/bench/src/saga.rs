@@ -5,6 +5,7 @@
 //! round, each saga must have called each step once, and undone nothing.
 
 mod in_flight;
+mod ledger;
 mod load;
 mod mixed;
 mod parts;
@@ -17,9 +18,11 @@ use std::fmt::Write as _;
 
 use crate::{Args, Line, Result, figure, median, node::Process};
 pub use in_flight::{Held, run as in_flight};
+pub use ledger::Ledger;
 use load::{Answers, Round};
 pub use load::{Ask, Connection, Gid, Load, Pace};
 pub use parts::{call_ms, sync_ms};
+pub use peers::start_dbos;
 pub use service::Service;
 use systems::System;
 pub use systems::{DTMRS, HANDFAST, empty_database, start_dtmrs};

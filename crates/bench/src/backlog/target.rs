@@ -17,10 +17,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::{net::TcpListener, task::JoinSet};
 
-use super::site::Site;
 use crate::{
     Result,
     saga::{CLIENTS, Connection},
+    site::Site,
 };
 
 /// A multiple of the callers, so that each key belongs to one of them.
@@ -105,7 +105,7 @@ pub struct Target {
 
 impl Target {
     /// Begins to take the calls of the runs whose numbers are below `runs`.
-    pub async fn start(kind: Kind, site: &Site, runs: usize) -> Result<Self> {
+    pub async fn start(kind: Kind, site: &Site, mail_port: u16, runs: usize) -> Result<Self> {
         let arrivals = Arc::new(Arrivals {
             is_ordered: kind == Kind::Deliveries,
             has_arrived: (0..runs).map(|_| AtomicBool::new(false)).collect(),
@@ -115,7 +115,7 @@ impl Target {
         let mut tasks = JoinSet::new();
         match kind {
             Kind::Deliveries => {
-                let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, site.mail_port)).await?;
+                let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, mail_port)).await?;
                 tasks.spawn(serve(listener, Arc::clone(&arrivals)));
             }
             Kind::Workers => {

@@ -3,6 +3,7 @@
 use std::{
     fmt,
     net::Ipv4Addr,
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -38,8 +39,14 @@ pub struct Gid {
 impl Gid {
     /// A new one.
     pub fn next(client: usize) -> Self {
+        Self { client, number: Self::reserve(1).start }
+    }
+
+    /// So many new numbers.
+    pub fn reserve(count: u64) -> Range<u64> {
         static NUMBER: AtomicU64 = AtomicU64::new(1);
-        Self { client, number: NUMBER.fetch_add(1, Ordering::Relaxed) }
+        let first = NUMBER.fetch_add(count, Ordering::Relaxed);
+        first..first + count
     }
 
     /// The saga that a call belongs to. Handfast sends the name in a header, dtmrs in the query.

@@ -30,7 +30,7 @@ use tokio::{
     sync::Notify,
 };
 
-use super::load::Gid;
+use super::{ledger::Ledger, load::Gid};
 use crate::{Result, node};
 
 /// The longest time for a saga to finish. dtmrs continues a saga that it had dropped only after 30
@@ -54,6 +54,8 @@ pub struct Service {
     pub holds: AtomicBool,
     /// How far each saga has come; recorded only if there is a value.
     pub marks: Mutex<Option<Marks>>,
+    /// Checks each step; used only if there is a value.
+    ledger: Mutex<Option<Ledger>>,
     /// For each client, the number of its last saga whose second step has arrived.
     arrived: Vec<(AtomicU64, Notify)>,
 }
@@ -140,6 +142,11 @@ impl Service {
             "/one-undo" | "/two-undo" => &self.counts.undo,
             _ => &self.counts.other,
         };
+        if let Some(ledger) = &mut *self.ledger()
+            && let Some(gid) = Gid::of(&head)
+        {
+            ledger.note(gid.number, path);
+        }
         count.fetch_add(1, Ordering::Relaxed);
         answer
     }
@@ -173,11 +180,35 @@ impl Service {
         self.marks.lock().expect("nobody panics with it")
     }
 
+    /// Locks the ledger.
+    pub fn ledger(&self) -> MutexGuard<'_, Option<Ledger>> {
+        self.ledger.lock().expect("nobody panics with it")
+    }
+
     /// Waits until the second step of this saga has arrived.
     pub async fn wait_for(&self, gid: Gid) {
         let (last, notify) = &self.arrived[gid.client];
         while last.load(Ordering::Acquire) < gid.number {
             notify.notified().await;
+        }
+    }
+
+    /// Waits until the ledger has the second steps of so many runs, and takes it. Fails at its
+    /// first fault, and if no run ends for a long time.
+    pub async fn finished_ledger(&self, runs: u64) -> Result<Ledger> {
+        let (mut finished, mut last_progress) = (0, Instant::now());
+        loop {
+            let count = self.ledger().as_ref().ok_or("the service has no ledger")?.finished()?;
+            if count > runs {
+                return Err(format!("{count} runs have ended, but {runs} were started").into());
+            } else if count == runs {
+                return Ok(self.ledger().take().ok_or("the service has no ledger")?);
+            } else if count > finished {
+                (finished, last_progress) = (count, Instant::now());
+            } else if last_progress.elapsed() > PATIENCE {
+                return Err(format!("only {count} of {runs} runs have ended").into());
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 

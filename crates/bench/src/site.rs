@@ -1,4 +1,4 @@
-//! The nodes that hold a backlog.
+//! Nodes with default settings, on a storage that the user chooses.
 
 use std::{
     path::PathBuf,
@@ -9,18 +9,22 @@ use std::{
 use futures_util::future::try_join_all;
 use handfast_client::Handfast;
 use hyper::Request;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
     Args, Result,
     cluster::{Store, until_even_shares},
     node::{self, Process, free_port},
-    saga::{Connection, Service},
+    saga::Connection,
 };
 
 /// The longest wait for the nodes to count their runs.
 const WITHIN: Duration = Duration::from_secs(600);
+/// The longest wait for a metric to show what has already happened.
+const METRIC_LAG_MAX: Duration = Duration::from_secs(60);
+/// Lets the log's checkpoint pass before a node is measured.
+pub const SETTLE: Duration = Duration::from_secs(7);
 
 /// Where the runs are stored.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -33,10 +37,8 @@ pub enum Topology {
     Spread,
 }
 
-/// Nodes with the saga `backlog`, the service `noop`, which is up, and the service `mail`.
+/// The nodes, with their storage.
 pub struct Site {
-    /// The port of `mail`, at which nothing listens yet.
-    pub mail_port: u16,
     nodes: Vec<Process>,
     binary: PathBuf,
     flags: Vec<String>,
@@ -46,29 +48,28 @@ pub struct Site {
 }
 
 impl Site {
-    /// Starts empty nodes, and stores a saga with these branches.
-    pub async fn start(args: &Args, branches: &[Value]) -> Result<Self> {
-        let topology = args.backlog_cases.topology;
+    /// Starts empty nodes with these flags of `serve`, and stores the sagas.
+    pub async fn start(
+        args: &Args,
+        topology: Topology,
+        mut flags: Vec<String>,
+        sagas: &[Value],
+    ) -> Result<Self> {
         let directory = node::directory()?;
         let store = (topology != Topology::Directory).then(Store::start).transpose()?;
-        let storage = match &store {
+        flags.push(match &store {
             None => format!("--data-dir={}/node", directory.path().display()),
             Some(store) => format!("--store={}", store.empty_database().await?),
-        };
-        let mail_port = free_port()?;
-        let flags = vec![
-            storage,
-            format!("--resource={}", Service::start(0)?.resource()),
-            format!("--resource=mail=service+http://127.0.0.1:{mail_port}"),
-        ];
+        });
         let binary = args.binary.canonicalize()?;
-        let mut site =
-            Self { mail_port, nodes: Vec::new(), binary, flags, directory, _store: store };
+        let mut site = Self { nodes: Vec::new(), binary, flags, directory, _store: store };
         site.nodes.push(site.start_node(free_port()?).await?);
-        let saga = json!({ "name": "backlog", "version": 1, "branches": branches });
-        let put = Request::put("/v1/sagas/backlog").header("content-type", "application/json");
-        let put = put.header("host", "localhost").body(saga.to_string().into())?;
-        site.connect(0).await?.send(put).await?;
+        for saga in sagas {
+            let name = saga["name"].as_str().ok_or("a saga has no name")?;
+            let put = Request::put(format!("/v1/sagas/{name}")).header("host", "localhost");
+            let put = put.header("content-type", "application/json");
+            site.connect(0).await?.send(put.body(saga.to_string().into())?).await?;
+        }
         if topology == Topology::Spread {
             for _ in 0..2 {
                 site.nodes.push(site.start_node(free_port()?).await?);
@@ -106,20 +107,30 @@ impl Site {
 
     /// Waits until the metrics of all nodes together count so many open transactions.
     pub async fn until_open(&self, runs: usize) -> Result<()> {
+        self.until_sum("handfast_transactions_open ", runs, WITHIN).await
+    }
+
+    /// Waits until the series that begin with `prefix` have this sum over all nodes.
+    pub async fn until_metric(&self, prefix: &str, wanted: u64) -> Result<()> {
+        self.until_sum(prefix, wanted as usize, METRIC_LAG_MAX).await
+    }
+
+    async fn until_sum(&self, prefix: &str, wanted: usize, within: Duration) -> Result<()> {
         let began = Instant::now();
         loop {
-            let mut open = 0;
+            let mut sum = 0;
             for node in &self.nodes {
                 let metrics = Connection::open(node.port).await?.get("/metrics").await?;
-                let mut lines = std::str::from_utf8(&metrics)?.lines();
-                let gauge = lines.find_map(|line| line.strip_prefix("handfast_transactions_open "));
-                open += gauge.map_or(Ok(0), str::parse::<usize>)?;
+                let lines = std::str::from_utf8(&metrics)?.lines();
+                for line in lines.filter(|line| line.starts_with(prefix)) {
+                    sum += line.rsplit(' ').next().unwrap_or_default().parse::<usize>()?;
+                }
             }
-            if open == runs {
+            if sum == wanted {
                 return Ok(());
             }
-            if began.elapsed() > WITHIN {
-                return Err(format!("{open} transactions are open, not {runs}").into());
+            if began.elapsed() > within {
+                return Err(format!("the metric `{prefix}` is {sum}, not {wanted}").into());
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
