@@ -10,6 +10,10 @@
 //!
 //! Of two claims at different shares, the later question sees the other one, so both cannot take
 //! the same slot. A share must make the ends of its runs durable before it reports a count.
+//!
+//! Shares that claim more slots than there are could stand in each other's way for ever. So once a
+//! claim has failed, a share still asks about its first runs, but claims only for those whose turn
+//! the last count has shown. Such claims of all shares fit together.
 
 use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 
@@ -56,6 +60,9 @@ pub struct KeyLine {
     waiting: BTreeSet<PlacedRun>,
     /// In ascending order.
     claims: Vec<PlacedRun>,
+    /// For how many of the first runs it may claim; `None` unless a claim has failed since the line
+    /// was last without waiting runs.
+    claims_max: Option<usize>,
     /// The runs that have begun, and those that are admitted and about to.
     with_slots: BTreeSet<Arc<str>>,
 }
@@ -99,11 +106,13 @@ impl KeyLine {
         self.with_slots.retain(|gid| stays(gid));
     }
 
-    /// Claims slots for at most `most` of the first runs. [`Self::settle`] must follow.
+    /// Claims slots, and returns the runs to ask about: at most `most` of the first ones.
+    /// [`Self::settle`] must follow.
     pub fn claim(&mut self, limit: usize, most: usize) -> Vec<PlacedRun> {
         let room = limit.saturating_sub(self.with_slots.len());
-        self.claims = self.waiting.iter().take(room.min(most)).cloned().collect();
-        self.claims.clone()
+        let asked = Vec::from_iter(self.waiting.iter().take(room.min(most)).cloned());
+        self.claims = asked.iter().take(self.claims_max.unwrap_or(most)).cloned().collect();
+        asked
     }
 
     /// Counts the runs here that are ahead of each of the ascending `claims` of any share. Counts
@@ -125,26 +134,35 @@ impl KeyLine {
     /// Ends the claims. `ahead` has the sums over all shares, or is empty if they are not known.
     pub fn settle(&mut self, asked: &[PlacedRun], ahead: &[RunsAhead], limit: usize) -> Admitted {
         let claims = core::mem::take(&mut self.claims);
-        let mut admitted = Admitted { runs: Vec::new(), may_have_room: true };
-        for (run, ahead) in asked.iter().zip(ahead) {
-            if ahead.certain + ahead.later_claims >= limit {
-                admitted.may_have_room = ahead.certain < limit;
-                break;
-            }
+        let in_turn = ahead.iter().take_while(|ahead| ahead.certain < limit).count();
+        let mut runs = Vec::new();
+        let mut deferred = 0;
+        for (run, ahead) in asked.iter().zip(&ahead[..in_turn]) {
+            let fits = deferred == 0 && ahead.certain + ahead.later_claims < limit;
             // It may have been cancelled, or have moved, since its claim.
-            if claims.binary_search(run).is_ok() {
+            if fits && claims.binary_search(run).is_ok() {
                 self.note_begun(run);
-                admitted.runs.push(run.clone());
+                runs.push(run.clone());
+            } else if self.waiting.contains(run) {
+                deferred += 1;
             }
         }
-        admitted.may_have_room &= self.has_waiting() && self.with_slots.len() < limit;
-        admitted
+        let is_full = in_turn < ahead.len();
+        if self.has_waiting() && (is_full || deferred > 0 || self.claims_max.is_some()) {
+            self.claims_max = Some(deferred);
+        }
+        let may_have_room = deferred > 0 || !is_full && self.has_waiting();
+        Admitted { runs, may_have_room: may_have_room && self.with_slots.len() < limit }
     }
 
     fn stop_waiting(&mut self, run: &PlacedRun) -> bool {
         if let Ok(at) = self.claims.binary_search(run) {
             self.claims.remove(at);
         }
-        self.waiting.remove(run)
+        let was_waiting = self.waiting.remove(run);
+        if self.waiting.is_empty() {
+            self.claims_max = None;
+        }
+        was_waiting
     }
 }

@@ -61,14 +61,19 @@ impl<W: Ord> WriterWatch<W> {
     }
 }
 
-/// Divides rows into *waves*, given the *lanes* of each row. The rows of one wave share no lane, so
-/// they can be stored at once. Rows that share a lane are in waves of their own order.
-pub fn waves<'a, L: Ord + 'a>(lanes_of_rows: impl Iterator<Item = &'a [L]>) -> Vec<Vec<usize>> {
+/// Divides rows into *waves*, given the *lanes* of each row. A wave is stored at once, and after
+/// those before it. Rows that share a lane are in waves of their own order, or in one wave if the
+/// lane `is_kept_within_wave` by other means.
+pub fn waves<'a, L: Ord + 'a>(
+    lanes_of_rows: impl Iterator<Item = &'a [L]>,
+    is_kept_within_wave: impl Fn(&L) -> bool,
+) -> Vec<Vec<usize>> {
     let mut waves = Vec::<Vec<usize>>::new();
     let mut next_wave = BTreeMap::<&L, usize>::new();
     for (row, lanes) in lanes_of_rows.enumerate() {
         let wave = lanes.iter().filter_map(|lane| next_wave.get(lane)).max().copied().unwrap_or(0);
-        next_wave.extend(lanes.iter().map(|lane| (lane, wave + 1)));
+        let next = |lane| wave + usize::from(!is_kept_within_wave(lane));
+        next_wave.extend(lanes.iter().map(|lane| (lane, next(lane))));
         waves.resize_with(waves.len().max(wave + 1), Vec::new);
         waves[wave].push(row);
     }

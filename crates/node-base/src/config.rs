@@ -51,6 +51,8 @@ pub use self::{
     traces::Traces,
 };
 
+const OUTBOX_RETENTION_MS_MIN: u64 = 60_000;
+
 /// The shortest time for which the answer to an idempotency key can be kept.
 pub const KEYS_RETAIN_MS_MIN: u64 = 1_000;
 
@@ -319,6 +321,11 @@ impl Config {
     fn check_together(&self, layers: &mut Layers) {
         if self.timeout_ms > self.timeout_ms_max {
             layers.fault("transaction.timeout_ms", "more than `transaction.timeout_ms_max`");
+        }
+        if self.retention_ms < OUTBOX_RETENTION_MS_MIN && self.resources.iter().any(|it| it.outbox)
+        {
+            let why = "an outbox table needs at least a minute, because older rows are not taken";
+            layers.fault("retention_ms", why);
         }
         let is_shard = |name: &String| {
             self.resources.iter().any(|one| one.name == *name && one.speaks == BranchContent::Keys)

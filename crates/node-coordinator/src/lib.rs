@@ -186,7 +186,7 @@ impl Coordinator {
     /// the wait is over. A request with a known gid and the same content attaches to that
     /// transaction. The state `preparing` without any branch means that it may not have begun.
     pub async fn begin(&self, begin: Begin) -> Result<wire::Transaction, Rejected> {
-        self.0.api().submit_and_wait(begin, &Trace::default()).await.map(Into::into)
+        self.0.api().submit_and_wait(begin, &Trace::default(), &|| {}).await.map(Into::into)
     }
 
     /// The current state of a transaction, with its timeline.

@@ -117,6 +117,12 @@ impl Role {
         if self.ownership.is_handing_over() { Err(Rejected::Stopping) } else { waited }
     }
 
+    /// Whether all transactions are in one log, in the order in which they are sent.
+    #[doc(hidden)]
+    pub fn has_one_holder(&self) -> bool {
+        self.ownership.members().is_none()
+    }
+
     /// Refuses a call if another share holds any of its gids.
     #[doc(hidden)]
     pub fn check_holds<'a>(&self, gids: impl IntoIterator<Item = &'a str>) -> Result<(), Rejected> {

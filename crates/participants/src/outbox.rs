@@ -192,9 +192,12 @@ impl OutboxTable {
         rows.truncate(end);
         if !long.is_empty() {
             let bytes_max = self.limits.bytes_max;
-            for (number, request) in ask!(self, self.statement_timeout, requests(&long, bytes_max))?
+            for (number, id, request) in
+                ask!(self, self.statement_timeout, requests(&long, bytes_max))?
             {
-                if let Ok(at) = rows.binary_search_by_key(&number, |row| row.number) {
+                if let Ok(at) = rows.binary_search_by_key(&number, |row| row.number)
+                    && rows[at].id == id
+                {
                     rows[at].request = Some(request);
                 }
             }

@@ -6,6 +6,7 @@ mod share;
 mod stages;
 mod world;
 
+use handfast_core::key_line::{KeyLine, PlacedRun, RunsAhead};
 use handfast_sim::explore::Violation;
 
 use self::{
@@ -70,7 +71,7 @@ fn limits_and_order_hold_in_random_schedules_of_three_shares() {
         let world = KeyLimits { limit, shares: 3, starts, faults, mistake: None };
         assert_eq!(tables::first_failure(&world, 500), None, "limit {limit}");
         let mutant = KeyLimits { mistake: Some(Mistake::NoFlush), ..world };
-        assert!(tables::first_failure(&mutant, 500).is_some(), "limit {limit}");
+        assert!(tables::first_failure(&mutant, 20_000).is_some(), "limit {limit}");
     }
 }
 
@@ -101,4 +102,31 @@ fn every_known_mistake_is_found() {
         ("A cancelled run stays in its line.", two(CancelledStays, CANCEL), SETTLES),
     ];
     tables::mutants("key limit mutants", mutants);
+}
+
+/// The explorations show that some schedule ends, and this that the most even one does.
+#[test]
+fn shares_that_always_claim_at_the_same_time_fill_all_slots() {
+    const LIMIT: usize = 8;
+    let mut shares: [KeyLine; 3] = Default::default();
+    for place in 0..60 {
+        shares[place as usize % 3].join(PlacedRun { place, gid: place.to_string().into() });
+    }
+    let mut admitted = Vec::new();
+    for _ in 0..2 {
+        let asked = shares.each_mut().map(|share| share.claim(LIMIT, 256));
+        let sums = asked.each_ref().map(|asked| {
+            let mut sums = vec![RunsAhead::default(); asked.len()];
+            for counts in shares.iter().map(|share| share.count(asked, LIMIT)) {
+                sums.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
+            }
+            sums
+        });
+        for (at, share) in shares.iter_mut().enumerate() {
+            let runs = share.settle(&asked[at], &sums[at], LIMIT).runs;
+            admitted.extend(runs.iter().map(|run| run.place));
+        }
+    }
+    admitted.sort_unstable();
+    assert_eq!(admitted, [0, 1, 2, 3, 4, 5, 6, 7]);
 }

@@ -7,7 +7,7 @@ use handfast_sim::explore::{Explored, Model, Options, Verdict, explore, sample};
 use crate::page;
 
 fn explored<M: Model>(world: &M) -> Explored<M::Action> {
-    let options = Options { states_max: 500_000, settles: true };
+    let options = Options { states_max: 1_000_000, settles: true };
     explore(world, options, |_| ControlFlow::Continue(()))
 }
 

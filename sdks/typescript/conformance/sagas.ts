@@ -167,7 +167,7 @@ export async function code_with_commit(hf: Handfast, command: Command): Promise<
     for (const { do: kind, gid, input, name, data, reason, resource, type } of command.requests) {
       if (kind === "start") run = await outbox.startSaga(first, { gid, input });
       else if (kind === "signal") await outbox.signal(gid, name, data);
-      else if (kind === "cancel") await outbox.cancel(gid, reason);
+      else if (kind === "cancel") await outbox.cancel(gid, { reason });
       else await outbox.deliver(resource, { gid, message: { type, data } });
     }
     if (command.fail) throw ownError;

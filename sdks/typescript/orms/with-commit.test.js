@@ -75,7 +75,7 @@ const LIBRARIES = {
 };
 
 onEachDatabase((stage) => {
-  const cancel = (db, gid) => stage.node.client.withCommit(db).cancel(gid, TEXT);
+  const cancel = (db, gid) => stage.node.client.withCommit(db).cancel(gid, { reason: TEXT });
   const requests = (...gids) => gids.map((gid) => ({ cancel: gid, reason: TEXT }));
   beforeEach(() => stage.db.rows("DROP TABLE IF EXISTS handfast_outbox"));
 

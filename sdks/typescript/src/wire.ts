@@ -2156,11 +2156,14 @@ export type OpenRuns = {
 
 /** How far the node has drained the outbox table of one resource. */
 export type OutboxStatus = {
-  /** The age of the oldest row. */
+  /**
+   * The age of the oldest row that was left at the last read, in milliseconds; absent if there
+   * was none.
+   */
   oldest_row_age_ms?: number;
   /** The name of the resource. */
   resource: string;
-  /** Why rows stay in the table. */
+  /** Why rows stay in the table; absent while the node takes all of them. */
   trouble?: string;
 };
 
@@ -2203,7 +2206,7 @@ export type Overview = {
 
 /** The state of a node at a glance, with its workers. */
 export type OverviewWithWorkers = (Overview) & ({
-  /** The outbox tables that the node drains. */
+  /** The outbox tables that the node drains. Only for a token without a scope. */
   outboxes?: Array<OutboxStatus>;
   /**
    * The sagas with queued runs, the longest queue first. At most 100, and only for a token
@@ -2344,22 +2347,31 @@ export type QueryCheck = {
 
 /** The queue of a saga. It needs at least one of its fields. */
 export type QueueOptions = {
-  /** The most runs of one key that have begun and not ended. */
+  /**
+   * The most runs of one key that have begun and not ended, from 1 to 10000. Further runs are
+   * queued. The number of the highest version applies to all. If absent, any number.
+   */
   concurrency?: number;
-  /** Divides the runs. */
+  /**
+   * Divides the runs, as in `{{input.tenant}}`; at most 256 bytes. Workers serve the keys in
+   * turn. If absent, all runs have the same key.
+   */
   key?: string;
 };
 
 /** Why a run has not begun. It has called nothing, holds no lock, and its deadline does not run. */
 export type QueuedRun = {
   /**
-   * Who holds one of these locks now: the gid of a transaction, or the owner of a lease. Absent
-   * in lists, and if the caller may not see it.
+   * The gid of a run of its key that has begun, or else who holds one of its locks: a
+   * transaction, or the owner of a lease. Absent in lists, and if the caller may not see it.
    */
   behind?: string;
-  /** When its `delay` ends. */
+  /** When its `delay` ends, in milliseconds since 1970; absent if it has none. */
   delayed_until_ms?: number;
-  /** Its key in its saga's `queue`. */
+  /**
+   * Its key in its saga's `queue`, which is empty if that has no `key`. Absent if the saga has
+   * no `queue`.
+   */
   key?: string;
   /** The locks for which it waits. */
   locks: Array<string>;
@@ -2830,7 +2842,10 @@ export type RunSaga = {
   ack?: AckWhen;
   /** `delay_ms` with a unit, such as `10m`. */
   delay?: string;
-  /** The run is queued for this time before it may begin. */
+  /**
+   * The run is queued for this time before it may begin. A repeated request keeps the time of
+   * the first.
+   */
   delay_ms?: number;
   /** The gid of the transaction; if absent, the node creates one. */
   gid?: string;

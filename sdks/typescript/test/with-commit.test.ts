@@ -55,7 +55,7 @@ describe("withCommit", needsPostgres, () => {
       await outbox.startSaga(served, { gid: "s1", input: {} });
       ({ gid } = await outbox.startSaga("stored"));
       await outbox.signal("b1", "paid", data);
-      await outbox.cancel("b1", "too dear");
+      await outbox.cancel("b1", { reason: "too dear" });
       await outbox.deliver("mailer", { do: call, order_key: "ann", retry: { attempts: 3 } });
       await outbox.deliver("kafka", { message, gid: "m1", delay_ms: 5 });
     });
@@ -102,7 +102,7 @@ describe("withCommit", needsPostgres, () => {
         [start({ delay: "1s", delay_ms: 1 }), /given twice/],
         [() => outbox.signal("a", "paid", "\\\ud800"), /surrogate/],
         [() => outbox.signal("a", ""), /name of the signal/],
-        [() => outbox.cancel("a", filled), /no templates/],
+        [() => outbox.cancel("a", { reason: filled }), /no templates/],
         [deliver({ message: { type: "A" } }), /either `do` or `message`/],
         [deliver({ do: { call: "POST /a", bdy: 1 } }), /write `body`/],
         [deliver({ do: { call: "POST /a", body: new Set([1]) } }), /Map or Set/],

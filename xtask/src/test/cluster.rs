@@ -56,6 +56,7 @@ const ON_FILES: &[&str] = &[
     "protocols::after_a_loss_of_the_log_the_members_tell_how_a_run_ended",
     "sagas::a_disk_that_does_not_take_it_is_no_bug",
     "sagas::outbox::bad_rows::rows_have_the_scope_of_the_tables_token",
+    "sagas::slots::a_token_without_payloads_sees_no_key",
     "sagas::what_was_kept_without_limits_is_taken_again_and_runs",
     "services::after_a_restart_too_what_is_aborted_in_line_is_not_called",
     "sessions::leases::ending::a_decision_outlasts_a_start_with_other_names",

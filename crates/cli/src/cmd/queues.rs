@@ -17,6 +17,7 @@ pub fn awaited(queued: &QueuedRun, now_ms: u64) -> String {
     };
     let behind_whom = behind.as_ref().map(|gid| format!(", behind {gid}")).unwrap_or_default();
     clean(&match (&locks[..], behind) {
+        ([], _) if key.is_none() => "an operator, or its turn to begin".into(),
         ([], _) => format!("{slot}{behind_whom}"),
         _ if key.is_some() => format!("{slot} or its locks ({names}){behind_whom}"),
         ([_], Some(holder)) => format!("the lock {names}, which {holder} holds"),

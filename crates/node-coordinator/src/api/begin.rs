@@ -63,6 +63,7 @@ impl Api {
         &self,
         mut begin: Begin,
         trace: &Trace,
+        on_sent: &(dyn Fn() + Sync),
     ) -> Result<wire::TransactionView, Rejected> {
         let execution = &self.execution;
         let began = self.telemetry.spans().now();
@@ -116,6 +117,7 @@ impl Api {
         let sent = Addressed { stream: Arc::clone(&gid), input, fresh: begin.is_new };
         self.submit(sent, run, taken)?;
         drop(pin);
+        on_sent();
         let mut view = self.outcome(&gid, request, wait_ms, ack, &begin.fingerprint).await?;
         if let Some(watch) = watch.filter(|_| view.outcome == wire::Outcome::Unknown) {
             let later =
@@ -256,10 +258,21 @@ impl Api {
 
     /// Begins a transaction if the node can take it now: its times have not passed, its messages
     /// can be published, and the node is not on hold.
-    pub async fn check_and_begin(
+    pub fn check_and_begin(
         &self,
         begin: Begin,
         trace: &Trace,
+    ) -> impl Future<Output = Result<wire::TransactionView, Problem>> {
+        self.check_and_send(begin, trace, &|| {})
+    }
+
+    /// As [`Self::check_and_begin`]. Whatever this coordinator is given after the call of `on_sent`
+    /// comes later in its log, and is never durable without this transaction.
+    pub async fn check_and_send(
+        &self,
+        begin: Begin,
+        trace: &Trace,
+        on_sent: &(dyn Fn() + Sync),
     ) -> Result<wire::TransactionView, Problem> {
         // Boxed, because every request holds this future, and few come there.
         if begin.terms.as_ref().is_some_and(|terms| !terms.rules.is_empty()) {
@@ -286,7 +299,7 @@ impl Api {
             Box::pin(self.recovery.check_hold(&begin)).await?;
         }
         let is_open = begin.terms.as_ref().is_some_and(|terms| terms.open);
-        self.submit_and_wait(begin, trace).await.map_err(|rejected| match rejected {
+        self.submit_and_wait(begin, trace, on_sent).await.map_err(|rejected| match rejected {
             // This tells a client that no earlier attempt has begun its work either. Of an open
             // transaction, only the owner may differ.
             Rejected::OtherContent if !is_open => {

@@ -19,9 +19,9 @@ const OLDER_NODES: &str =
 const UPGRADE_FIRST: &str = "Upgrade all nodes first.";
 
 impl Api {
-    /// Makes a new run exist at once and wait in a queue, if it has a delay, its saga has a
-    /// `concurrency`, or it has locks and `must_begin`. Returns whether it is queued.
-    pub async fn queue_run(
+    /// Whether a run is to exist at once and wait in a queue: it is new, and has a delay, or its
+    /// saga has a `concurrency`, or it has locks and `must_begin`.
+    pub async fn must_queue(
         &self,
         begin: &mut Begin,
         delay_ms: u64,
@@ -37,7 +37,6 @@ impl Api {
         }
         let may_queue = self.isolation.may_queue_runs();
         if may_queue && self.runs.table().has_room_to_wait() {
-            self.isolation.queue_run(begin, delay_ms).await;
             return Ok(true);
         }
         // Without room a run may still find its locks free, but it must not overtake.
@@ -49,6 +48,11 @@ impl Api {
         }
         begin.locks.wait = begin.locks.wait.min(UNQUEUED_LOCK_WAIT);
         Ok(false)
+    }
+
+    /// Gives a run that [must be queued](Self::must_queue) its place.
+    pub async fn queue_run(&self, begin: &mut Begin, delay_ms: u64) {
+        self.isolation.queue_run(begin, delay_ms).await;
     }
 
     /// Whether the runs of a saga with a `queue` wait for slots.

@@ -90,7 +90,7 @@ pub(crate) struct QueueWatch<'a> {
 }
 
 impl QueueWatch<'_> {
-    /// Also returns if the run has moved, or a repeat of the request watches it instead.
+    /// Also returns if the run has moved.
     pub(crate) async fn until_left(&mut self) {
         _ = (&mut self.left).await;
     }
@@ -100,8 +100,11 @@ impl Drop for QueueWatch<'_> {
     fn drop(&mut self) {
         self.left.close();
         let callers = &mut self.queues.queued.lock().callers;
-        if callers.get(&self.gid).is_some_and(oneshot::Sender::is_closed) {
-            callers.remove(&self.gid);
+        if let Some(senders) = callers.get_mut(&self.gid) {
+            senders.retain(|sender| !sender.is_closed());
+            if senders.is_empty() {
+                callers.remove(&self.gid);
+            }
         }
     }
 }
@@ -144,7 +147,7 @@ impl Isolation {
     /// To be called before the run is sent to its machine, because it may begin at once.
     pub(crate) fn watch_queue(&self, gid: &Arc<str>) -> QueueWatch<'_> {
         let (sender, left) = oneshot::channel();
-        self.run_queues.queued.lock().callers.insert(Arc::clone(gid), sender);
+        self.run_queues.queued.lock().callers.entry(Arc::clone(gid)).or_default().push(sender);
         QueueWatch { queues: &self.run_queues, gid: Arc::clone(gid), left }
     }
 

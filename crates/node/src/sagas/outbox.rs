@@ -8,8 +8,9 @@
 mod carry_out;
 mod deliveries;
 mod keep;
+mod turns;
 
-use std::time::Duration;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use handfast_node_base::{
@@ -21,7 +22,10 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::carry_out::CarryOutRow;
+pub(crate) use self::{
+    carry_out::CarryOutRow,
+    turns::{RowLane, RowTurn},
+};
 use super::Definitions;
 
 /// With more sleeping calls than this, a node takes the next rows of a backlog only after a pause.
@@ -51,6 +55,7 @@ pub(crate) struct RowToStore {
     /// The gid of the run, of the delivery's transaction, or of the one that keeps the row.
     gid: String,
     is_kept: bool,
+    lanes: Vec<RowLane>,
 }
 
 /// The number of a row, and whether it is stored.
@@ -85,14 +90,20 @@ impl StoreRows {
         {
             sleep(LOOK_EVERY).await;
         }
-        let store = async |row: &RowToStore| {
+        let store = async |(row, turn): (&RowToStore, RowTurn)| {
+            let turn = Arc::new(turn);
             let stored = match row.is_kept {
                 true => Box::pin(definitions.keep_row(row)).await,
-                false => Box::pin(definitions.carry_out(&row.origin, &row.text)).await,
+                false => Box::pin(definitions.carry_out(&row.origin, &row.text, Some(&turn))).await,
             };
+            // A row that was stored before may not have waited for its turn.
+            if stored.is_ok() && turn.wait().await.is_ok() {
+                turn.end();
+            }
             (row.number, stored.err().map(|problem| problem.wire().clone()))
         };
-        Ok(join_all(self.rows.iter().map(store)).await)
+        let turns = RowTurn::of_rows(self.rows.iter().map(RowToStore::lanes));
+        Ok(join_all(self.rows.iter().zip(turns).map(store)).await)
     }
 }
 
@@ -128,6 +139,10 @@ impl RowToStore {
         self.number
     }
 
+    pub(crate) fn lanes(&self) -> &[RowLane] {
+        &self.lanes
+    }
+
     pub(crate) fn is_kept(&self) -> bool {
         self.is_kept
     }
@@ -141,26 +156,22 @@ impl RowToStore {
 }
 
 impl Definitions {
-    /// Prepares a row. Also returns its *lanes*: rows that share one are stored in their order.
-    pub(crate) fn read_row(
-        &self,
-        number: i64,
-        origin: RowOrigin,
-        text: String,
-    ) -> (RowToStore, Vec<String>) {
+    /// Finds out where and in which order a row is to be stored.
+    pub(crate) fn read_row(&self, number: i64, origin: RowOrigin, text: String) -> RowToStore {
         let request = Request::parse(&text).ok();
-        let gid = request.as_ref().and_then(|request| origin.gid_of(request)).unwrap_or_default();
-        let mut lanes = vec![format!("gid {gid}")];
-        let row = RowToStore { number, origin, text, gid, is_kept: false };
+        let gid = request.as_ref().and_then(|request| origin.gid_of(request));
+        let lanes = Vec::from_iter(gid.clone().map(RowLane::Gid));
+        let gid = gid.unwrap_or_default();
+        let mut row = RowToStore { number, origin, text, gid, is_kept: false, lanes };
         match request {
-            Some(Request::Start(start)) => lanes.extend(self.lanes_of_start(&start, &row.gid)),
-            Some(Request::Deliver(it)) => {
-                lanes.extend(it.order_key.map(|key| format!("order {} {key}", it.resource)));
+            Some(Request::Start(start)) => row.lanes.extend(self.lanes_of_start(&start, &row.gid)),
+            Some(Request::Deliver(delivery)) => {
+                let resource = delivery.resource;
+                row.lanes.extend(delivery.order_key.map(|key| RowLane::OrderKey { resource, key }));
             }
-            Some(_) => return (row.kept(), lanes),
-            None => return (row.kept(), Vec::new()),
+            _ => return row.kept(),
         }
-        (row, lanes)
+        row
     }
 
     /// Returns the results that are known. A row without one may be stored or not.
@@ -178,7 +189,7 @@ impl Definitions {
     }
 
     /// The locks and the key for which the run of a start may wait.
-    fn lanes_of_start(&self, start: &handfast_wire::outbox::Start, gid: &str) -> Vec<String> {
+    fn lanes_of_start(&self, start: &handfast_wire::outbox::Start, gid: &str) -> Vec<RowLane> {
         let saga = self.sagas.version(&start.saga, start.version);
         let Some(saga) = saga.filter(|it| handfast_saga::queues::keeps_order(&it.saga.definition))
         else {
@@ -189,8 +200,13 @@ impl Definitions {
         let api = self.transactions.coordinator().api();
         let input = run.input.as_ref().filter(|_| api.has_concurrency(&start.saga));
         let key = |input| handfast_saga::queues::key_of_run(&saga.saga.definition, input, gid).ok();
-        let key = input.and_then(key).flatten().map(|key| format!("key {} {key}", start.saga));
-        run.locks.iter().map(|lock| format!("lock {lock}")).chain(key).collect()
+        let key = input
+            .and_then(key)
+            .flatten()
+            .map(|key| RowLane::QueueKey { saga: start.saga.clone(), key });
+        // A lane that is named twice would make the row wait for itself.
+        let locks = BTreeSet::from_iter(run.locks);
+        locks.into_iter().map(RowLane::Lock).chain(key).collect()
     }
 }
 

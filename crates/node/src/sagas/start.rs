@@ -18,6 +18,8 @@ mod plan;
 mod version;
 mod with_commit;
 
+use std::sync::Arc;
+
 use handfast_core::transaction::Known;
 use handfast_node_base::{
     platform::{
@@ -30,7 +32,7 @@ use handfast_node_coordinator::{Begin, checks::Trace, start_deliveries::StartTer
 use handfast_wire as wire;
 
 pub(crate) use self::{forward::RunSaga, with_commit::StartRun};
-use super::{Caused, Definitions, restart::WantedResponse};
+use super::{Caused, Definitions, outbox::RowTurn, restart::WantedResponse};
 
 /// Everything that a start of a run says.
 pub struct Start {
@@ -41,6 +43,8 @@ pub struct Start {
     pub(crate) origin: StartOrigin,
     /// Whether the commit is that of a row in an outbox table.
     pub(crate) is_from_outbox: bool,
+    /// That of its row among those that are stored at once.
+    pub(crate) turn: Option<Arc<RowTurn>>,
     /// The caller's trace, in which the run's spans are. By default the run begins its own.
     pub trace: Trace,
     /// The rights of the caller's token. By default it may do everything.
@@ -76,6 +80,7 @@ impl Start {
             request,
             origin: StartOrigin::Request,
             is_from_outbox: false,
+            turn: None,
             trace: Trace::default(),
             scope: Scope::ALL,
             marked_route: None,

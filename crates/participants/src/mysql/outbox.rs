@@ -114,14 +114,14 @@ impl MysqlOutbox {
         &mut self,
         numbers: &[i64],
         bytes_max: usize,
-    ) -> Result<Vec<(i64, String)>, OutboxFault> {
+    ) -> Result<Vec<(i64, String, String)>, OutboxFault> {
         let numbers = list(numbers.iter().map(i64::to_string));
         let query = format!(
-            "SELECT number, request FROM {BY_NUMBER} \
+            "SELECT number, id, request FROM {BY_NUMBER} \
              WHERE number IN ({numbers}) AND {BYTES} <= {bytes_max}"
         );
         let mut rows = self.conn.query::<Row, _>(query).await?;
-        rows.iter_mut().map(|row| Ok((column(row, 0)?, column(row, 1)?))).collect()
+        rows.iter_mut().map(|row| Ok((column(row, 0)?, column(row, 1)?, column(row, 2)?))).collect()
     }
 
     /// By number and id, because a restored table may have other rows under these numbers. Only

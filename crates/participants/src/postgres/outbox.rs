@@ -51,10 +51,11 @@ impl From<Error> for OutboxFault {
 }
 
 impl PostgresOutbox {
-    /// Returns the owner. The insertion fails on a standby, where no row could be deleted.
+    /// Returns the owner. The insertion fails on a standby, where no row could be deleted. It also
+    /// fails during a restore, which adds the owner of the dump before the primary key.
     pub(crate) async fn claim(&self, cluster: &str) -> Result<String, OutboxFault> {
         const CLAIM: &str = "INSERT INTO handfast_outbox_owner (only_row, cluster) VALUES (1, $1) \
-                             ON CONFLICT DO NOTHING";
+                             ON CONFLICT (only_row) DO NOTHING";
         let client = &self.connection.client;
         client.execute_typed(CLAIM, &[(&cluster, Type::TEXT)]).await?;
         let owner =
@@ -115,14 +116,14 @@ impl PostgresOutbox {
         &self,
         numbers: &[i64],
         bytes_max: usize,
-    ) -> Result<Vec<(i64, String)>, OutboxFault> {
+    ) -> Result<Vec<(i64, String, String)>, OutboxFault> {
         let query = format!(
-            "SELECT number, request FROM handfast_outbox \
+            "SELECT number, id::text, request FROM handfast_outbox \
              WHERE number = ANY($1) AND {BYTES} <= {bytes_max}"
         );
         let rows =
             self.connection.client.query_typed(&query, &[(&numbers, Type::INT8_ARRAY)]).await?;
-        rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+        rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))).collect()
     }
 
     /// By number and id, because a restored table may have other rows under these numbers.

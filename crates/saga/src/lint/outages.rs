@@ -47,17 +47,22 @@ pub(super) fn unapplied_pauses(
     steps.filter_map(warn).collect()
 }
 
-/// Warns of locks that a failing delivery keeps, unless the definition has chosen that.
+/// Warns of locks or a slot that a failing delivery keeps, unless the definition has chosen that.
 pub(super) fn locks_held_for_deliveries(
     definition: &Definition,
     defaults: Option<&Defaults>,
 ) -> Option<SagaFinding> {
-    if definition.locks.is_empty() || defaults.is_some_and(|it| it.release_locks.is_some()) {
+    let has_slot = definition.queue.as_ref().is_some_and(|queue| queue.concurrency.is_some());
+    let has_chosen = defaults.is_some_and(|it| it.release_locks.is_some());
+    if definition.locks.is_empty() && !has_slot || has_chosen {
         return None;
     }
     let follows_commit = |it: &&Branch| kind(it) == BranchKind::Deliver && !it.is_on_abort();
     let delivery = definition.branches.iter().find(follows_commit)?;
-    let message = "a committed run holds its `locks` for as long as this delivery is retried";
+    let message = match definition.locks.is_empty() {
+        false => "a committed run holds its `locks` for as long as this delivery is retried",
+        true => "a committed run keeps its slot of the `queue` until this delivery is made",
+    };
     let better = "say `release_locks: before_deliveries` in `defaults`; or `at_end`, if the \
                   delivery needs the locks";
     Some(warning("locks_held_for_deliveries", Some(delivery), message, better))

@@ -61,6 +61,10 @@ async fn rows_from_an_outage_keep_their_order_and_a_restore_repeats_nothing() {
         assert_eq!(apply(&world, &limited(1, 1)).await.status, 200);
         let gids = ["h", "b", "g", "a", "e", "c", "f", "d"];
         let mut rows = Vec::from_iter(gids.map(|gid| start(gid, "A1")));
+        // A bad row gives up its place, and the rows behind it keep theirs.
+        let mut bad = start("bad", "A1");
+        bad["delay"] = json!("soon");
+        rows.insert(3, bad);
         for gid in ["z", "y", "x"] {
             let mut row = start(gid, "B2");
             row["start"] = json!("limited");
@@ -156,4 +160,24 @@ async fn nothing_in_a_row_is_a_template_and_a_delay_counts_from_its_insertion() 
     let left_ms =
         queued["delayed_until_ms"].as_u64().unwrap() - queued["since_ms"].as_u64().unwrap();
     assert!((3_000_000..=3_600_000).contains(&left_ms), "{left_ms}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancellation_reaches_a_delayed_delivery_and_the_newest_try_of_a_run() {
+    let Some(mut shop) = Shop::new(SERVERS[0]).await else { return };
+    let (world, service) = shop.node(&[]).await;
+    let reminder =
+        json!({ "deliver": "hall", "gid": "reminder", "do": "POST /remind", "delay": "1h" });
+    shop.insert(&[reminder, json!({ "cancel": "reminder" }), start("ann", "A1")]).await;
+    shows(&world, "reminder", |it| it["branches"][0]["skipped"] == "cancelled").await;
+    waits_for_payment(&world, "ann").await;
+    shop.insert(&[json!({ "cancel": "ann" })]).await;
+    ends(&world, "ann", "aborted").await;
+    let restart = json!({ "reason": "cancelled by mistake", "anyway": true });
+    let restarted = world.post("/v1/transactions/ann:restart", restart).await.body;
+    let next_try = restarted["restarted_as"].as_str().unwrap_or_else(|| panic!("{restarted}"));
+    waits_for_payment(&world, next_try).await;
+    shop.insert(&[json!({ "cancel": "ann" })]).await;
+    ends(&world, next_try, "aborted").await;
+    assert!(service.calls().iter().all(|call| !call.ends_with("/remind")));
 }

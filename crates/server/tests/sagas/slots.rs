@@ -11,6 +11,9 @@ use crate::{
     services::{ends, shows},
 };
 
+pub const TOKEN: &str = "0123456789abcdef";
+pub const TOKEN_DIGEST: &str = "9f9f5111f7b27a781f1f1ddde5ebc2dd2b796bfc7365c9c28b548e564176929f";
+
 /// The booking without locks, of which so many may be open for each seat.
 pub fn limited(version: u32, concurrency: u32) -> Json {
     let mut saga = booking();
@@ -223,4 +226,26 @@ async fn sleeping_runs_keep_their_slots_after_a_restart() {
     pay(&world, "r0").await;
     waits_for_payment(&world, "next").await;
     is_queued(&world, "last").await;
+}
+
+#[tokio::test]
+async fn a_token_without_payloads_sees_no_key() {
+    use axum::{body::Body, http::Request};
+    let (world, _service) = hall(&[]).await;
+    store(&world, &limited(1, 1)).await;
+    for gid in ["a", "b"] {
+        run(&world, "limited", start(gid, "secret")).await;
+    }
+    is_queued_behind(&world, "b", "a").await;
+    let flags = [
+        ("auth.tokens.support.role", "read"),
+        ("auth.tokens.support.sha256", TOKEN_DIGEST),
+        ("auth.tokens.support.payloads", "false"),
+    ];
+    let world = world.restart_as(&flags).await;
+    for path in ["/v1/transactions/b", "/v1/transactions", "/v1/overview"] {
+        let request = Request::get(path).header("authorization", format!("Bearer {TOKEN}"));
+        let shown = world.send(request.body(Body::empty()).unwrap()).await.body.to_string();
+        assert!(shown.contains("\"locks\":[]") && !shown.contains("secret"), "{path}: {shown}");
+    }
 }

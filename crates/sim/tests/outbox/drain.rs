@@ -59,7 +59,7 @@ impl Drain {
             _ => world.lanes[page[at].row.id],
         };
         let mut blocked = BTreeSet::<char>::new();
-        for wave in waves((0..page.len()).map(lanes)) {
+        for wave in waves((0..page.len()).map(lanes), |_| false) {
             let is_free = |at: &usize| !lanes(*at).iter().any(|lane| blocked.contains(lane));
             let untried = wave.iter().copied().filter(|at| page[*at].is_stored.is_none());
             let free = Vec::from_iter(untried.filter(is_free));

@@ -54,7 +54,7 @@ app.post("/bookings/:id/cancel", async (request, response) => {
     WHERE id = $1 AND status IN ('pending', 'cancelling')`;
   const isOpen = await localTransaction(pool, async (db) => {
     if (!(await db.query(mark, [id])).rowCount) return false;
-    await hf.withCommit(db).cancel(`booking-${id}`, "the customer has cancelled");
+    await hf.withCommit(db).cancel(`booking-${id}`, { reason: "the customer has cancelled" });
     return true;
   });
   if (isOpen) response.status(202).json({ id });

@@ -74,7 +74,12 @@ export class WithCommit {
   }
 
   /** Aborts a run, as its handle's `cancel` does, unless that is too late. */
-  async cancel(gid: string, reason?: string): Promise<void> {
+  async cancel(gid: string, options: { reason?: string | undefined } = {}): Promise<void> {
+    // The client's own `cancel` takes the name of one delivery in this place.
+    if (typeof options !== "object") {
+      throw new TypeError("`cancel` takes `{ reason }` after the gid");
+    }
+    const { reason } = options;
     await insertRequest(this.#db, {
       cancel: checkedName("`gid`", gid),
       reason: reason == null ? undefined : checkedString("`reason`", reason),

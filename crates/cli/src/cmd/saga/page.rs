@@ -58,9 +58,9 @@ pub fn saga(saga: &StoredDefinition) -> String {
     }
     if let Some(queue) = &saga.definition.queue {
         let runs =
-            queue.concurrency.map_or("any number of".into(), |count| format!("at most {count}"));
+            queue.concurrency.map_or("any number".into(), |count| format!("at most {count}"));
         let key = queue.key.as_ref().map(|key| format!(" for each {}", clean(key)));
-        let _ = writeln!(text, "  Queue: {runs} runs at once{}", key.unwrap_or_default());
+        let _ = writeln!(text, "  Queue: {runs} at once{}", key.unwrap_or_default());
     }
     if !saga.definition.labels.is_empty() {
         let _ = writeln!(text, "  Labels: {}", labels_text(&saga.definition.labels));

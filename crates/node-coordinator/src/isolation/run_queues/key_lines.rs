@@ -25,6 +25,7 @@ pub(super) struct SagaKey {
 pub(super) struct LineClaims {
     pub(super) line: Arc<SagaKey>,
     pub(super) limit: usize,
+    /// Its first runs, which claim slots or want to know whether they may.
     pub(super) claims: Vec<PlacedRun>,
     /// Whether a run has left the line, so that other shares may have room now.
     pub(super) has_made_room: bool,

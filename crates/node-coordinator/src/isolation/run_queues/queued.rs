@@ -31,7 +31,7 @@ pub(super) struct QueuedRuns {
     /// All runs but the delayed ones.
     pub(super) by_saga: BTreeMap<String, BTreeSet<PlacedRun>>,
     /// Dropping a sender tells a caller that its run is no longer queued here.
-    pub(super) callers: HashMap<Arc<str>, oneshot::Sender<()>, RandomState>,
+    pub(super) callers: HashMap<Arc<str>, Vec<oneshot::Sender<()>>, RandomState>,
     last_place: u64,
 }
 

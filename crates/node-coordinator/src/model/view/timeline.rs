@@ -196,8 +196,8 @@ fn line_of_record(view: &wire::TransactionView, record: Record) -> Line {
             Line::of("begun", None, detail.unwrap_or_default())
         }
         Record::Added(branch) | Record::AddedWith { branch, .. } => added(view, branch),
-        Record::Queued => Line::of("queued", None, "it waits for its locks"),
-        Record::LeftQueue { .. } => Line::of("left the queue", None, "it has its locks"),
+        Record::Queued => Line::of("queued", None, "it waits for its turn"),
+        Record::LeftQueue { .. } => Line::of("left the queue", None, "its turn has come"),
         Record::Sealed => Line::of("sealed", None, "no more branches can be added"),
         Record::Done { branch, declared: Some(reason), .. } => {
             Line::of("declared done", name(branch), reason)

@@ -102,6 +102,8 @@ impl RunTable {
         if let Some(open) = table.awake.get_mut(&run) {
             table.waited += usize::from(!open.has_waited);
             (open.has_waited, open.rests) = (true, true);
+            // A queued run rests before it has done anything.
+            open.has_begun = true;
         }
     }
 

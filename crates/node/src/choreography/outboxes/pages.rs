@@ -1,6 +1,5 @@
-//! Stores the rows of one read, and deletes those that are stored. Rows that share a lane are
-//! stored one after the other, and all others at once. A row that must stay holds up only its own
-//! lanes.
+//! Stores the rows of one read, and deletes those that are stored. Rows that share a lane keep
+//! their order. Within a read, a row that must stay holds up only its own lanes.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -13,7 +12,7 @@ use handfast_participants::outbox::{OutboxFault, OutboxPage, OutboxRow, OutboxTa
 use handfast_runtime::stop_point;
 
 use super::{Outbox, RowAge};
-use crate::sagas::outbox::{RowOrigin, RowToStore, may_pass};
+use crate::sagas::outbox::{RowLane, RowOrigin, RowToStore, may_pass};
 
 /// After its start, the node leaves the rows of an unknown saga for so long in the table, where
 /// they keep their order. An application that has started without the node stores its sagas then.
@@ -77,13 +76,17 @@ impl Outbox {
             };
             self.sagas.read_row(row.number, origin, row.request.clone().unwrap_or_default())
         };
-        let (to_store, lanes): (Vec<RowToStore>, Vec<Vec<String>>) = rows.iter().map(read).unzip();
+        let to_store: Vec<RowToStore> = rows.iter().map(read).collect();
+        let lanes = Vec::from_iter(to_store.iter().map(RowToStore::lanes));
+        // The rows of one gid may be kept, and a kept row takes no turn.
+        let has_one_holder = self.coordinator.role().has_one_holder();
+        let takes_turns = |lane: &RowLane| has_one_holder && !matches!(lane, RowLane::Gid(_));
         let may_await_saga = |at: usize| {
             uptime < SAGAS_STORED_WITHIN && Duration::from_millis(rows[at].age_ms) > uptime
         };
         let mut results = StoredRows::new();
-        let mut blocked = HashSet::<&String>::new();
-        for wave in waves(lanes.iter().map(Vec::as_slice)) {
+        let mut blocked = HashSet::<&RowLane>::new();
+        for wave in waves(lanes.iter().copied(), takes_turns) {
             let is_free = |at: &&usize| !lanes[**at].iter().any(|lane| blocked.contains(lane));
             let free = wave.iter().filter(is_free).map(|at| to_store[*at].clone()).collect();
             results.extend(self.sagas.store_rows(free, std::mem::take(&mut is_backlog)).await);
@@ -99,7 +102,7 @@ impl Outbox {
             }
             results.extend(self.sagas.store_rows(bad, false).await);
             let is_left = |at: &&usize| !matches!(results.get(&rows[**at].number), Some(Ok(())));
-            blocked.extend(wave.iter().filter(is_left).flat_map(|at| &lanes[*at]));
+            blocked.extend(wave.iter().filter(is_left).flat_map(|at| lanes[*at]));
         }
         results
     }

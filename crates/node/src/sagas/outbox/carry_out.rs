@@ -1,5 +1,8 @@
 //! Carries out the request of an outbox row, at the node that holds the gid which it names.
 
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
 use handfast_node_base::{
     platform::cluster::node_calls::Call,
     problem::{Problem, codes},
@@ -13,7 +16,7 @@ use handfast_wire::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::RowOrigin;
+use super::{RowOrigin, RowTurn, deliveries::BRANCH};
 use crate::sagas::{Definitions, Start, StartOrigin};
 
 /// Carries out a request at the holder of its gid.
@@ -34,7 +37,7 @@ impl CarryOutRow {
     pub(crate) async fn at(self, definitions: &Definitions) -> Result<HolderResponse, Problem> {
         let (gid, request) = parse(&self.origin, &self.text)?;
         definitions.transactions.coordinator().role().check_holds([&*gid])?;
-        let done = definitions.carry_out_here(&self.origin, (&gid, request), &self.text);
+        let done = definitions.carry_out_here(&self.origin, (&gid, request), &self.text, None);
         encode_response(Box::pin(done).await)
     }
 }
@@ -48,10 +51,15 @@ fn parse(origin: &RowOrigin, text: &str) -> Result<(String, Request), Problem> {
 
 impl Definitions {
     /// Returns when the effect of a request is in the log, or can never come.
-    pub(super) async fn carry_out(&self, origin: &RowOrigin, text: &str) -> Result<(), Problem> {
+    pub(super) async fn carry_out(
+        &self,
+        origin: &RowOrigin,
+        text: &str,
+        turn: Option<&Arc<RowTurn>>,
+    ) -> Result<(), Problem> {
         let (gid, request) = parse(origin, text)?;
         let call = CarryOutRow { origin: origin.clone(), text: text.into() };
-        let here = Box::pin(self.carry_out_here(origin, (&gid, request), text));
+        let here = Box::pin(self.carry_out_here(origin, (&gid, request), text, turn));
         self.transactions.coordinator().role().run_at_holder(&gid, call, here).await
     }
 
@@ -60,11 +68,14 @@ impl Definitions {
         origin: &RowOrigin,
         (gid, request): (&str, Request),
         text: &str,
+        turn: Option<&Arc<RowTurn>>,
     ) -> Result<(), Problem> {
         self.transactions.check_active().await?;
         match request {
-            Request::Start(start) => self.start_for_row(origin, gid, start).await,
-            Request::Deliver(it) => Box::pin(self.store_delivery(origin, *it, text)).await,
+            Request::Start(start) => self.start_for_row(origin, gid, start, turn).await,
+            Request::Deliver(it) => {
+                Box::pin(self.store_delivery(origin, *it, text, turn.map(Arc::as_ref))).await
+            }
             Request::Signal(signal) => Box::pin(self.signal_for_row(origin, signal)).await,
             Request::Cancel(cancel) => Box::pin(self.cancel_for_row(origin, cancel)).await,
             _ => Err(Problem::new(&codes::BUG_HERE, "the node does not know this kind of request")),
@@ -89,6 +100,7 @@ impl Definitions {
         origin: &RowOrigin,
         gid: &str,
         row: outbox::Start,
+        turn: Option<&Arc<RowTurn>>,
     ) -> Result<(), Problem> {
         let scope = origin.scope();
         let input = row.input.map(|input| handfast_saga::json(input.text())).transpose();
@@ -104,6 +116,7 @@ impl Definitions {
         let mut start = Start::new(&row.saga, request);
         start.origin = StartOrigin::Commit(terms);
         start.is_from_outbox = true;
+        start.turn = turn.cloned();
         start.scope = scope;
         start.marked_route = row.marked_route;
         self.start_durably(start).await
@@ -121,24 +134,53 @@ impl Definitions {
         }
     }
 
-    async fn cancel_for_row(&self, origin: &RowOrigin, row: outbox::Cancel) -> Result<(), Problem> {
+    /// Aborts the newest try of a run, or cancels the delayed delivery of an earlier row.
+    async fn cancel_for_row(
+        &self,
+        origin: &RowOrigin,
+        mut row: outbox::Cancel,
+    ) -> Result<(), Problem> {
         let scope = origin.scope();
         let api = self.transactions.api_within(&scope);
-        let abort =
-            OperatorCommand::Abort(wire::Because { reason: row.reason.unwrap_or_default() });
+        let abort = OperatorCommand::Abort(wire::Because {
+            reason: row.reason.clone().unwrap_or_default(),
+        });
         let refusal = match api.command(&row.gid, abort, &sender(origin)).await {
             Ok(run) if run.outcome == wire::Outcome::Aborted => return Ok(()),
             Ok(_) => Problem::new(&codes::UNKNOWN, format!("`{}` has not aborted yet", row.gid)),
             Err(refusal) => refusal,
         };
-        // Other refusals have the same code, so only the run's state shows that it is too late.
-        match api.show(&row.gid, false).await {
-            Ok(run) if run.outcome == wire::Outcome::Committed || run.past_no_return => {
-                report_late(origin, &row.gid, "cancellation");
-                Ok(())
-            }
-            _ => Err(refusal),
+        // Other refusals have the same code, so only the run's state shows what this one means.
+        let Ok(mut run) = api.show(&row.gid, false).await else { return Err(refusal) };
+        api.add_details(&mut run).await?;
+        if let Some(next_try) = run.restarted_as {
+            row.gid = next_try;
+            let text = serde_json::to_string(&row).expect("text keys only");
+            return self.carry_out_again(origin, &text).await;
         }
+        if run.outcome != wire::Outcome::Committed && !run.past_no_return {
+            return Err(refusal);
+        }
+        let is_delayed_delivery = run.saga.is_none()
+            && matches!(&run.branches[..], [only] if only.name == BRANCH && only.waiting.is_some());
+        if is_delayed_delivery {
+            let delivery = wire::CancelDelivery { branch: BRANCH.into() };
+            match api.cancel(&row.gid, delivery, &sender(origin)).await {
+                Err(late) if late.wire().code == codes::TOO_LATE.name => {}
+                cancelled => return cancelled.map(drop),
+            }
+        }
+        report_late(origin, &row.gid, "cancellation");
+        Ok(())
+    }
+
+    /// Its future has a named type, because it contains itself.
+    fn carry_out_again<'a>(
+        &'a self,
+        origin: &'a RowOrigin,
+        text: &'a str,
+    ) -> BoxFuture<'a, Result<(), Problem>> {
+        Box::pin(self.carry_out(origin, text, None))
     }
 }
 

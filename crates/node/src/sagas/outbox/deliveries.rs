@@ -9,8 +9,11 @@ use handfast_node_coordinator::checks::Trace;
 use handfast_wire::{self as wire, outbox::Delivery, template};
 use serde_json::{Value as Json, json};
 
-use super::RowOrigin;
+use super::{RowOrigin, RowTurn};
 use crate::sagas::Definitions;
+
+/// The name of the transaction's only branch.
+pub(super) const BRANCH: &str = "deliver";
 
 impl Definitions {
     /// At the holder of its gid: returns when the log has the delivery. `text` is that of its row.
@@ -19,6 +22,7 @@ impl Definitions {
         origin: &RowOrigin,
         mut delivery: Delivery,
         text: &str,
+        turn: Option<&RowTurn>,
     ) -> Result<(), Problem> {
         // A body would otherwise lose the last digits of such a number.
         handfast_saga::json::<Json>(text)
@@ -42,7 +46,7 @@ impl Definitions {
         wanted.labels = handfast_saga::labels::checked(delivery.labels)
             .map_err(|detail| Problem::new(&codes::BAD_LABEL, detail))?;
         wanted.branches = vec![wire::Branch {
-            name: "deliver".into(),
+            name: BRANCH.into(),
             resource: delivery.resource,
             kind: Some(wire::BranchKind::Deliver),
             act: delivery.call,
@@ -59,7 +63,7 @@ impl Definitions {
         let api = self.transactions.api_within(&scope);
         let mut begin = api.plan_transaction(wanted, &Trace::default(), &Unlimited)?;
         api.pin_started_versions(&mut begin, 0).await?;
-        self.commit_for_row(begin, text).await
+        self.commit_for_row(begin, text, turn).await
     }
 }
 

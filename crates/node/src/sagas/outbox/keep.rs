@@ -10,11 +10,12 @@ use handfast_saga::SAGAS;
 use handfast_wire::{self as wire, outbox::Request};
 use serde::{Deserialize, Serialize};
 
-use super::{RowOrigin, RowToStore, deliveries::escape_json, digest, may_pass};
+use super::{RowOrigin, RowToStore, RowTurn, deliveries::escape_json, digest, may_pass};
 use crate::sagas::Definitions;
 
 /// After this time of retries the transaction is stuck. The retries go on, slowly.
 const STUCK_AFTER_MS: u64 = 10_000;
+const RETRY_PAUSE_MS_MAX: u64 = 30_000;
 
 #[derive(Serialize, Deserialize)]
 struct KeptInput {
@@ -36,7 +37,7 @@ impl Definitions {
         if let Some(terms) = &mut begin.terms {
             terms.input = serde_json::to_string(&input).expect("text keys only");
         }
-        self.commit_for_row(begin, &row.text).await
+        self.commit_for_row(begin, &row.text, None).await
     }
 
     fn plan_kept(
@@ -48,6 +49,9 @@ impl Definitions {
         let gid = request.as_ref().and_then(|request| row.origin.gid_of(request));
         let call =
             wire::Call { body, ..wire::Call::new(OUTBOX, &format!("/{}", row.origin.resource)) };
+        // A start behind a signal that waits for this very start would never be made.
+        let is_ordered = matches!(request, Some(Request::Signal(_) | Request::Cancel(_)));
+        let order_key = gid.as_ref().filter(|_| is_ordered).map(|gid| digest(&[gid]));
         let mut wanted = wire::TransactionRequest::default();
         wanted.gid = Some(row.gid.clone());
         wanted.branches = vec![wire::Branch {
@@ -55,8 +59,12 @@ impl Definitions {
             resource: SAGAS.into(),
             kind: Some(wire::BranchKind::Deliver),
             act: Some(call),
-            retry: Some(wire::Retry { within_ms: Some(STUCK_AFTER_MS), ..Default::default() }),
-            order_key: gid.as_ref().map(|gid| format!("@outbox:{}", digest(&[gid]))),
+            retry: Some(wire::Retry {
+                within_ms: Some(STUCK_AFTER_MS),
+                cap_ms: Some(RETRY_PAUSE_MS_MAX),
+                ..Default::default()
+            }),
+            order_key: order_key.map(|digest| format!("@outbox:{digest}")),
             ..wire::Branch::default()
         }];
         // Support finds the row by the labels that its run would have had.
@@ -80,13 +88,22 @@ impl Definitions {
 
     /// Begins a transaction of one delivery, and returns when its commit is in the log. The same
     /// text is the same transaction, although its time may be another one by now.
-    pub(super) async fn commit_for_row(&self, mut begin: Begin, text: &str) -> Result<(), Problem> {
+    pub(super) async fn commit_for_row(
+        &self,
+        mut begin: Begin,
+        text: &str,
+        turn: Option<&RowTurn>,
+    ) -> Result<(), Problem> {
         begin.fingerprint = format!("outbox {}", digest(&[text]));
         if let Some(terms) = &mut begin.terms {
             terms.is_from_outbox = true;
         }
         let api = self.transactions.coordinator().api();
-        let view = api.check_and_begin(begin, &Trace::default()).await?;
+        if let Some(turn) = turn {
+            turn.wait().await?;
+        }
+        let end_turn = || turn.into_iter().for_each(RowTurn::end);
+        let view = api.check_and_send(begin, &Trace::default(), &end_turn).await?;
         match view.outcome {
             wire::Outcome::Committed => Ok(()),
             wire::Outcome::Aborted => {
@@ -115,7 +132,7 @@ impl Definitions {
             Problem::new(&codes::WRONG_WORK, "this transaction keeps no row of an outbox table")
         })?;
         let text = request.as_deref().filter(|_| body.is_empty()).unwrap_or(body);
-        Box::pin(self.carry_out(&outbox_row, text)).await.map_err(|mut problem| {
+        Box::pin(self.carry_out(&outbox_row, text, None)).await.map_err(|mut problem| {
             problem.hide(&outbox_row.scope());
             // The saga may yet be stored, and the start of the run may be in a later row.
             let missing = [&codes::NO_SUCH_SAGA, &codes::NO_SUCH_TRANSACTION];

@@ -8,7 +8,7 @@ use handfast_node_base::problem::{Problem, codes};
 use handfast_wire as wire;
 
 use super::{StartAtHolder, StartOrigin, plan::OLDER_VERSION};
-use crate::sagas::restart::WantedResponse;
+use crate::sagas::{outbox::RowTurn, restart::WantedResponse};
 
 const DELAY_CURE: &str = "Write a duration such as `30s`, `10m` or `3d`.";
 
@@ -115,10 +115,18 @@ impl StartAtHolder<'_> {
         let may_be_queued = delay_ms > 0
             || must_begin && !begin.locks.names.is_empty()
             || begin.terms.as_ref().is_some_and(|terms| terms.queue_key.is_some());
-        let has_waited_for_queue =
-            may_be_queued && Box::pin(api.queue_run(&mut begin, delay_ms, must_begin)).await?;
-        let run = api.check_and_begin(begin, &self.start.trace).await?;
-        if run.queued.is_some() && response.waits && !has_waited_for_queue {
+        let is_queued =
+            may_be_queued && Box::pin(api.must_queue(&mut begin, delay_ms, must_begin)).await?;
+        let turn = self.start.turn.as_deref();
+        if let Some(turn) = turn {
+            Box::pin(turn.wait()).await?;
+        }
+        if is_queued {
+            Box::pin(api.queue_run(&mut begin, delay_ms)).await;
+        }
+        let end_turn = || turn.into_iter().for_each(RowTurn::end);
+        let run = api.check_and_send(begin, &self.start.trace, &end_turn).await?;
+        if run.queued.is_some() && response.waits && !is_queued {
             // The request repeats a queued run, which may begin at any moment.
             return Box::pin(self.follow_if(true, &run.gid, response)).await;
         }

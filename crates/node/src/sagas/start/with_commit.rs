@@ -174,6 +174,7 @@ impl Start {
             request,
             origin: StartOrigin::Commit(start.terms.clone()),
             is_from_outbox: false,
+            turn: None,
             trace,
             scope: start.terms.scope.clone(),
             marked_route: start.marked_route.clone(),

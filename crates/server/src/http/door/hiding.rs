@@ -161,6 +161,8 @@ fn hide_payloads(value: &mut Value) {
         match (&**name, value) {
             ("definition" | "results", _) => {}
             ("data", value) => *value = Value::Null,
+            // The key of a queued run is made from its input.
+            ("queued" | "oldest", Value::Object(queued)) => drop(queued.remove("key")),
             (name, Value::String(text)) if TEXTS.contains(&name) => replace(text, HIDDEN),
             (name, Value::Array(texts)) if TEXTS.contains(&name) => texts.fill(HIDDEN.into()),
             (_, value) => hide_payloads(value),

@@ -11,6 +11,7 @@ use crate::{
     sagas::{
         apply,
         queues::{booking, hall, listed, pay, waits_for_payment},
+        slots::{TOKEN, TOKEN_DIGEST},
     },
     services::{AMPLE, ends, shows},
 };
@@ -34,10 +35,6 @@ async fn stuck(world: &World, gid: &Json) -> (String, String) {
     let gid = gid.as_str().unwrap();
     let kept = shows(world, gid, |kept| kept["stuck"] == true).await;
     (gid.into(), kept["branches"][0].to_string())
-}
-
-async fn stuck_for(world: &World, gid: &str) -> (String, String) {
-    stuck(world, &listed(world, &format!("label=for%3D{gid}")).await[0]).await
 }
 
 async fn finding(world: &World) -> Json {
@@ -76,8 +73,7 @@ async fn a_bad_row_is_a_stuck_transaction_with_its_cause_and_can_be_mended() {
     }
 
     let without_seat = json!({ "start": "booking", "gid": "ann", "labels": { "mail": "a@b" } });
-    let signal = json!({ "signal": "payment", "gid": "ann" });
-    shop.insert(&[without_seat, signal, start("bob", "B2")]).await;
+    shop.insert(&[without_seat, start("bob", "B2")]).await;
     waits_for_payment(&world, "bob").await;
     shop.is_drained().await;
     let (kept, answer) = stuck(&world, &listed(&world, "label=mail%3Da@b").await[0]).await;
@@ -87,35 +83,57 @@ async fn a_bad_row_is_a_stuck_transaction_with_its_cause_and_can_be_mended() {
     let forged = world.post("/v1/transactions", json!({ "branches": [branch] })).await;
     assert_eq!(forged.code(), "wrong_work");
     let edit = json!({ "branch": branch, "reason": "the seat was missing" });
-    let mut still_bad = edit.clone();
-    still_bad["branch"]["do"]["body"]["input"] = json!({ "other": 1 });
-    world.post(&format!("/v1/transactions/{kept}:edit"), still_bad).await;
-    stuck(&world, &json!(kept)).await;
-    let of_signal = listed(&world, "label=for%3Dann").await.remove(0);
-    let waiting =
-        world.get(&format!("/v1/transactions/{}", of_signal.as_str().unwrap())).await.body;
-    assert!(waiting["branches"][0]["last_answer"].is_null(), "{waiting}");
     let edited = world.post(&format!("/v1/transactions/{kept}:edit"), edit).await;
     assert!(edited.status.is_success(), "{}", edited.body);
-    ends(&world, "ann", "committed").await;
+    waits_for_payment(&world, "ann").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stuck_signal_holds_up_the_later_rows_of_its_run_also_after_an_edit() {
+    let Some(mut shop) = Shop::new(SERVERS[0]).await else { return };
+    let (world, _service) = shop.node(&[]).await;
+    let signal = |name| json!({ "signal": name, "gid": "ann" });
+    shop.insert(&[start("ann", "A1"), signal("pament"), json!({ "cancel": "ann" })]).await;
+    shop.is_drained().await;
+    let rows = listed(&world, "label=for%3Dann").await;
+    let is_stuck = async || listed(&world, "state=stuck").await.pop();
+    let pauses = Pauses::start();
+    while is_stuck().await.is_none() {
+        pauses.wait().await;
+    }
+    let kept = is_stuck().await.unwrap();
+    for name in ["paymant", "payment"] {
+        stuck(&world, &kept).await;
+        let call = json!({ "call": "OUTBOX /shop", "body": signal(name) });
+        let branch =
+            json!({ "name": "request", "resource": "sagas", "kind": "deliver", "do": call });
+        let path = format!("/v1/transactions/{}:edit", kept.as_str().unwrap());
+        world.post(&path, json!({ "branch": branch, "reason": "a typo" })).await;
+    }
+    for gid in rows.iter().map(|gid| gid.as_str().unwrap()).chain(["ann"]) {
+        ends(&world, gid, "committed").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_goes_on_when_its_saga_or_its_run_is_there() {
     let Some(mut shop) = Shop::new(SERVERS[0]).await else { return };
     let (world, _service) = shop.node(&[]).await;
-    shop.insert(&[json!({ "signal": "payment", "gid": "ann" })]).await;
+    shop.insert(&["ann", "bob"].map(|gid| json!({ "signal": "payment", "gid": gid }))).await;
     shop.is_drained().await;
     let mut unknown = start("bob", "B2");
     unknown["start"] = json!("bokking");
+    unknown["labels"] = json!({ "row": "start" });
     shop.insert(&[unknown, start("ann", "A1")]).await;
     ends(&world, "ann", "committed").await;
     shop.is_drained().await;
-    assert!(stuck_for(&world, "bob").await.1.contains("bokking"));
+    assert!(
+        stuck(&world, &listed(&world, "label=row%3Dstart").await[0]).await.1.contains("bokking")
+    );
     let mut saga = booking();
     saga["name"] = json!("bokking");
     assert_eq!(apply(&world, &saga).await.status, 200);
-    waits_for_payment(&world, "bob").await;
+    ends(&world, "bob", "committed").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -188,9 +206,6 @@ async fn a_check_names_a_missing_table_a_missing_right_and_another_owner() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_have_the_scope_of_the_tables_token() {
     let Some(mut shop) = Shop::new(SERVERS[0]).await else { return };
-    const OPERATOR: &str = "0123456789abcdef";
-    const OPERATOR_DIGEST: &str =
-        "9f9f5111f7b27a781f1f1ddde5ebc2dd2b796bfc7365c9c28b548e564176929f";
     let digest = "0".repeat(64);
     let (world, _service) = hall(&[]).await;
     let url = world.config.resources.iter().find(|it| it.name == "hall").unwrap().url.clone();
@@ -198,7 +213,7 @@ async fn rows_have_the_scope_of_the_tables_token() {
         ("resources.hall.url", url.expose()),
         ("resources.shop.outbox_token", "shop"),
         ("auth.tokens.operator.role", "operate"),
-        ("auth.tokens.operator.sha256", OPERATOR_DIGEST),
+        ("auth.tokens.operator.sha256", TOKEN_DIGEST),
         ("auth.tokens.shop.role", "write"),
         ("auth.tokens.shop.sha256", &digest),
         ("auth.tokens.shop.prefixes", "shop-"),
@@ -210,8 +225,7 @@ async fn rows_have_the_scope_of_the_tables_token() {
     let mail = json!({ "deliver": "hall", "do": "POST /mail" });
     shop.insert(&[unnamed, start("foreign", "B2"), mail]).await;
     shop.is_drained().await;
-    let list =
-        Request::get("/v1/transactions").header("authorization", format!("Bearer {OPERATOR}"));
+    let list = Request::get("/v1/transactions").header("authorization", format!("Bearer {TOKEN}"));
     let all = world.send(list.body(Body::empty()).unwrap()).await.body["transactions"].take();
     let gids = Vec::from_iter(all.as_array().unwrap().iter().map(|it| it["gid"].as_str().unwrap()));
     let kept = gids.iter().filter(|gid| gid.starts_with("shop-row-")).count();
