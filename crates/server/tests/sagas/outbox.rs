@@ -70,7 +70,10 @@ async fn rows_from_an_outage_keep_their_order_and_a_restore_repeats_nothing() {
             row["start"] = json!("limited");
             rows.push(row);
         }
-        let letter = |number| json!({ "deliver": "hall", "order_key": "k", "do": format!("POST /letter/{number}") });
+        let letter = |number| {
+            let call = format!("POST /letter/{number}");
+            json!({ "deliver": "hall", "order_key": "k", "do": call })
+        };
         rows.extend((0..8).map(letter));
         let mut writer = shop.application().await;
         let backup = "CREATE TABLE backup AS SELECT * FROM handfast_outbox";
@@ -173,7 +176,7 @@ async fn a_cancellation_reaches_a_delayed_delivery_and_the_newest_try_of_a_run()
     waits_for_payment(&world, "ann").await;
     shop.insert(&[json!({ "cancel": "ann" })]).await;
     ends(&world, "ann", "aborted").await;
-    let restart = json!({ "reason": "cancelled by mistake", "anyway": true });
+    let restart = json!({ "reason": "cancelled by mistake" });
     let restarted = world.post("/v1/transactions/ann:restart", restart).await.body;
     let next_try = restarted["restarted_as"].as_str().unwrap_or_else(|| panic!("{restarted}"));
     waits_for_payment(&world, next_try).await;

@@ -133,6 +133,10 @@ async fn a_row_goes_on_when_its_saga_or_its_run_is_there() {
     let mut saga = booking();
     saga["name"] = json!("bokking");
     assert_eq!(apply(&world, &saga).await.status, 200);
+    let skip_pause = async || world.post("/v1/clock:advance", json!({ "by_ms": 40_000 })).await;
+    skip_pause().await;
+    shows(&world, "bob", |run| run["branches"][0]["state"] == "done").await;
+    skip_pause().await;
     ends(&world, "bob", "committed").await;
 }
 
