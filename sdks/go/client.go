@@ -53,15 +53,17 @@ type Client struct {
 
 	startsWithoutNode bool
 	// It has the last *setup of each consumer group, by name.
-	groupSetups sync.Map
+	groupSetups *sync.Map
 	// It ends the setups in the background when the client is closed.
-	lifetime    context.Context
-	endLifetime context.CancelCauseFunc
+	lifetime context.Context
+	// A pointer, because a function would keep programs from comparing clients.
+	endLifetime *context.CancelCauseFunc
 }
 
 // New checks the settings. The client connects when it is first used.
 func New(config Config) (*Client, error) {
-	c := &Client{warnedSagas: &sync.Map{}, startsWithoutNode: config.StartWithoutNode}
+	c := &Client{warnedSagas: &sync.Map{}, groupSetups: &sync.Map{}}
+	c.startsWithoutNode = config.StartWithoutNode
 	if config.Transport == nil {
 		// The default keeps two connections, and would open one for most concurrent requests.
 		c.ownTransport = &http.Transport{
@@ -81,7 +83,8 @@ func New(config Config) (*Client, error) {
 		return nil, mistake("%w", err)
 	}
 	c.transport.FailsFast = config.FailFast
-	c.lifetime, c.endLifetime = context.WithCancelCause(context.Background())
+	lifetime, endLifetime := context.WithCancelCause(context.Background())
+	c.lifetime, c.endLifetime = lifetime, &endLifetime
 	c.leases = &sessionLeases{transport: c.transport}
 	return c, nil
 }
@@ -90,7 +93,7 @@ func New(config Config) (*Client, error) {
 // connections that the client has opened itself. A [Sagas.Register] or [Group.Create] that still
 // waits in the background gives up.
 func (c *Client) Close() {
-	c.endLifetime(errClientClosed)
+	(*c.endLifetime)(errClientClosed)
 	c.leases.report()
 	if c.ownTransport != nil {
 		c.ownTransport.CloseIdleConnections()
