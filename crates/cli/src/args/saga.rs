@@ -1,10 +1,10 @@
 //! `handfast saga`.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
 
-use super::{Destroy, Node, Reason, StartLabels, Wait, WholeList};
+use super::{Destroy, Node, Reason, StartLabels, Wait, WholeList, time::duration};
 
 #[derive(Args)]
 pub struct Saga {
@@ -78,8 +78,8 @@ pub enum SagaCommand {
         #[arg(long)]
         version: Option<u32>,
         /// Queue the run for this time, such as 10m, before it may begin.
-        #[arg(long, value_name = "DURATION")]
-        delay: Option<String>,
+        #[arg(long, value_name = "DURATION", value_parser = duration)]
+        delay: Option<Duration>,
         #[command(flatten)]
         wait: Wait,
         #[command(flatten)]

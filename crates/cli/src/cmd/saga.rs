@@ -78,7 +78,7 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
             run.gid = gid;
             run.input = input;
             run.version = version;
-            run.delay = delay;
+            run.delay = delay.map(|delay| format!("{}ms", delay.as_millis()));
             begin(&hf, &name, run, wait.or(WAIT).filter(|wait| !wait.is_zero()), output).await
         }
         SagaCommand::Graph { what, version, tx, output: out } => {

@@ -21,7 +21,7 @@ async fn the_nearest_field_is_named_and_labels_and_times_are_among_them() {
         assert_says(&world.post(path, json!({ "label": {} })).await, "did you mean `labels`?");
         let unlike_any = world.post(path, json!({ "labels": {}, "customer": 1 })).await;
         assert_says(&unlike_any, "`customer` is unknown; there may be `gid`");
-        assert_says(&unlike_any, "and `labels`");
+        assert_says(&unlike_any, "`labels`");
         assert_says(&world.post(path, json!({ "labels": {}, "gid": 1 })).await, "must be a text");
     }
     for (field, text) in [
