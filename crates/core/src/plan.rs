@@ -151,6 +151,9 @@ pub struct Terms {
     /// Whether a row of an outbox table has begun the transaction.
     #[serde(default, skip_serializing_if = "is_false")]
     pub is_from_outbox: bool,
+    /// The gid of the transaction whose step has started this run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<Box<str>>,
 }
 
 /// What a queued run waits for, and its place among the others.

@@ -213,6 +213,9 @@ impl Transition<'_> {
             Input::Answered { run, branch, reply, took_ms } => {
                 self.on_do_response(run, branch, reply, took_ms)
             }
+            Input::AnsweredInPart { run, branch, output, detail, took_ms } => {
+                self.on_unusable_output(run, branch, (output, &detail), took_ms)
+            }
             Input::ItemAnswered { run, branch, item, reply, took_ms } => {
                 self.on_item_response(run, branch, item, reply, took_ms)
             }
@@ -251,7 +254,11 @@ impl Transition<'_> {
             Input::Fired(Timer::Votes(run)) => self.on_vote_timeout(run),
             Input::Fired(Timer::Retry(run, branch)) => self.on_retry_timer(run, branch),
             Input::Fired(Timer::Lead(run)) => self.on_protocol_timeout(run),
-            Input::Fired(Timer::Deadline(run)) => self.on_deadline(run),
+            Input::Fired(timer @ (Timer::Deadline(run) | Timer::ExtendedDeadline(run, _))) => {
+                if self.deadline_timer(run) == timer {
+                    self.on_deadline(run);
+                }
+            }
             Input::Fired(Timer::Due(run, branch, round)) => self.on_wait_timer(run, branch, round),
         }
     }

@@ -157,6 +157,25 @@ pub fn input(line: &str) -> Input {
             let next = NextTry { gid: (*gid).into(), version: 1, at_ms: now_ms };
             command(who, Command::Restart(next.into()), "fixed")
         }
+        ["restart", who, gid, "unless", "cancelled"] => {
+            let next = NextTry { gid: (*gid).into(), version: 1, at_ms: now_ms };
+            command(who, Command::RestartUnlessCancelled(next.into()), "fixed")
+        }
+        ["cancel-aborted", who] => command(who, Command::CancelAborted, "not wanted"),
+        ["extend", who, by_ms] => {
+            command(who, Command::Extend { by_ms: by_ms.parse().unwrap() }, "the fix is late")
+        }
+        ["deadline", "extension", number] => {
+            Timer::ExtendedDeadline(run, number.parse().unwrap()).into()
+        }
+        [branch, "overflows"] => {
+            let (output, detail) = (proof(&["cut"]), "its output is too long".into());
+            Input::AnsweredInPart { run, branch: index(branch), output, detail, took_ms: 10 }
+        }
+        ["declare", who, branch, output @ ..] => {
+            let (branch, output) = ((*branch).into(), proof(output));
+            command(who, Command::ResolveWithOutput { branch, output }, "by hand")
+        }
         _ => transaction::input(line),
     }
 }

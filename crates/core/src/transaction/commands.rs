@@ -14,13 +14,14 @@
 //! |---|---|
 //! | retry, edit | [`retry_and_edit`], [`edit_rules`] |
 //! | resolve | [`resolve`], [`resolve_items`] |
-//! | cancel, reschedule | [`cancel`], [`reschedule`] |
+//! | cancel, reschedule, extend | [`cancel`], [`reschedule`], [`extend`] |
 //! | restart | [`restart_saga`] |
 //! | rerun | `recover/lost_branches.rs` |
 //! | signal, reply | `steps/signals.rs`, `steps/later_replies.rs` |
 
 pub(super) mod cancel;
 pub(super) mod edit_rules;
+pub(super) mod extend;
 pub(super) mod reschedule;
 pub(super) mod resolve;
 pub(super) mod resolve_items;
@@ -33,7 +34,9 @@ use crate::{
     id::RequestId,
     transaction::{
         AckWhen, Answer, CommitRequest, Index, Known, NextTry, Reason, WAITERS_MAX,
-        commands::resolve::Resolution, index, steps::no_return::PAST_NO_RETURN,
+        commands::{resolve::Resolution, restart_saga::CALLER_ABORT},
+        index,
+        steps::no_return::PAST_NO_RETURN,
         transition::Transition,
     },
     vote::{Cause, JsonText},
@@ -76,6 +79,13 @@ pub enum Command {
         /// Resolve the branch even if it can still end by itself.
         anyway: bool,
     },
+    /// Declare a step done before the decision, and give it the output that later branches use.
+    ResolveWithOutput {
+        /// The name of the step.
+        branch: String,
+        /// Its output, as JSON.
+        output: JsonText,
+    },
     /// Run branches again that were lost by their databases.
     Rerun {
         /// The branch; all lost branches if absent.
@@ -117,6 +127,15 @@ pub enum Command {
     },
     /// Record that this try follows an aborted run of a saga, unless one is recorded already.
     Restart(Box<NextTry>),
+    /// The same, unless the run was cancelled after it had aborted.
+    RestartUnlessCancelled(Box<NextTry>),
+    /// Record that an aborted run of a saga is not wanted any more.
+    CancelAborted,
+    /// Move the deadline.
+    Extend {
+        /// By how much, in ms.
+        by_ms: u64,
+    },
 }
 
 impl Command {
@@ -124,16 +143,17 @@ impl Command {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Commit | Self::CommitWith(_) => "commit",
-            Self::Abort | Self::AbortRetryable => "abort",
+            Self::Abort | Self::AbortRetryable | Self::CancelAborted => "abort",
             Self::Retry { .. } => "retry",
             Self::Edit { .. } => "edit",
-            Self::Resolve { .. } => "resolve",
+            Self::Resolve { .. } | Self::ResolveWithOutput { .. } => "resolve",
             Self::Rerun { .. } => "rerun",
             Self::Signal { .. } => "signal",
             Self::Reply { .. } => "reply",
             Self::Cancel { .. } => "cancel",
             Self::Reschedule { .. } => "reschedule",
-            Self::Restart(_) => "restart",
+            Self::Restart(_) | Self::RestartUnlessCancelled(_) => "restart",
+            Self::Extend { .. } => "extend",
         }
     }
 
@@ -151,10 +171,12 @@ impl Command {
     pub fn branch(&self) -> Option<&str> {
         match self {
             Self::Commit | Self::CommitWith(_) | Self::Abort | Self::AbortRetryable => None,
-            Self::Signal { .. } | Self::Restart(_) => None,
+            Self::Signal { .. } | Self::Extend { .. } | Self::CancelAborted => None,
+            Self::Restart(_) | Self::RestartUnlessCancelled(_) => None,
             Self::Retry { branch, .. } | Self::Rerun { branch } => branch.as_deref(),
             Self::Edit { branch, .. }
             | Self::Resolve { branch, .. }
+            | Self::ResolveWithOutput { branch, .. }
             | Self::Reply { branch, .. }
             | Self::Reschedule { branch, .. }
             | Self::Cancel { branch } => Some(branch),
@@ -189,6 +211,9 @@ impl Transition<'_> {
                     Resolution { committed, anyway, reason },
                 );
             }
+            Command::ResolveWithOutput { output, .. } => {
+                self.resolve_with_output(request, named_branch, output, reason);
+            }
             Command::Rerun { .. } => self.rerun_command(request, branch, reason),
             Command::Signal { name, data, now_ms } => {
                 self.signal_command(request, &name, data, now_ms)
@@ -201,6 +226,11 @@ impl Transition<'_> {
                 self.reschedule_command(request, named_branch, until_ms, now_ms, reason);
             }
             Command::Restart(next) => self.restart_command(request, next, reason),
+            Command::RestartUnlessCancelled(next) => {
+                self.restart_unless_cancelled(request, next, reason);
+            }
+            Command::CancelAborted => self.cancel_aborted_command(request, reason),
+            Command::Extend { by_ms } => self.extend_command(request, by_ms, reason),
         }
     }
 
@@ -256,7 +286,7 @@ impl Transition<'_> {
             return self.answer(request, Answer::WrongState(PAST_NO_RETURN));
         }
         if self.live.voting.is_some() {
-            let reason = Reason::from_coordinator(None, "caller_abort", reason, cause);
+            let reason = Reason::from_coordinator(None, CALLER_ABORT, reason, cause);
             self.abort_if_possible(reason.clone());
             return match self.live.voting {
                 Some(_) => self.answer_or_wait(request, AckWhen::Decided),

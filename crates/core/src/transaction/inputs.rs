@@ -173,6 +173,19 @@ pub enum Input {
         /// The response.
         response: Box<Response>,
     },
+    /// The do of a step is done, but a later branch needs a part of its output that was not kept.
+    AnsweredInPart {
+        /// The id of the run.
+        run: RunId,
+        /// The index of the step.
+        branch: Index,
+        /// What was kept of the output.
+        output: JsonText,
+        /// What is missing, for an operator.
+        detail: String,
+        /// How long the call took, in ms.
+        took_ms: u64,
+    },
     /// A service answered the call for one item, whatever its verb.
     ItemAnswered {
         /// The id of the run.
@@ -303,6 +316,8 @@ pub enum Timer {
     Lead(RunId),
     /// The deadline of the decision.
     Deadline(RunId),
+    /// The deadline after an operator has moved it, with the number of that extension.
+    ExtendedDeadline(RunId, u32),
     /// The recorded time until which a branch waits, with the number of that wait at this branch.
     /// It must never fire early.
     Due(RunId, Index, u32),

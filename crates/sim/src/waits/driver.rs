@@ -329,7 +329,9 @@ impl Check {
         }
         // These would change nothing any more.
         state.timers.retain(|(timer, _)| match timer {
-            Timer::Votes(_) | Timer::Deadline(_) => node.decision().is_none(),
+            Timer::Votes(_) | Timer::Deadline(_) | Timer::ExtendedDeadline(..) => {
+                node.decision().is_none()
+            }
             _ => !node.is_finished(),
         });
         for branch in unmade {

@@ -324,7 +324,8 @@ impl Node {
                         known.is_some_and(|known| known.run == run && !known.finished)
                             || is_voting(run)
                     }
-                    transaction::Timer::Deadline(run) => is_voting(run),
+                    transaction::Timer::Deadline(run)
+                    | transaction::Timer::ExtendedDeadline(run, _) => is_voting(run),
                     transaction::Timer::Lead(_) | transaction::Timer::Due(..) => true,
                 }
             }

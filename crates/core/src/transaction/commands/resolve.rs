@@ -39,7 +39,7 @@ impl Transition<'_> {
             return self.answer(request, Answer::NoSuchTransaction);
         };
         if self.live.voting.is_some() && known.kind(branch) == Kind::Step {
-            return self.resolve_step(known, request, branch, declared);
+            return self.resolve_step(known, request, branch, declared, None);
         }
         // A run that its commit protocol decides can be resolved only after the votes. By then all
         // processes that could decide may have forgotten it, and the operator has seen the outcome.
@@ -92,6 +92,26 @@ impl Transition<'_> {
         self.record_delegated_outcome(&resolved, decision);
     }
 
+    pub(crate) fn resolve_with_output(
+        &mut self,
+        request: RequestId,
+        branch: Index,
+        output: JsonText,
+        reason: String,
+    ) {
+        let takes_output = |known: &&Known| {
+            self.live.voting.is_some()
+                && known.kind(branch) == Kind::Step
+                && known.rules(branch).is_none_or(|rules| rules.for_each.is_none())
+        };
+        let Some(known) = self.known.filter(takes_output) else {
+            let why = "only a step without items takes an output, and only before the decision";
+            return self.answer(request, Answer::WrongState(why));
+        };
+        let declared = Resolution { committed: true, anyway: false, reason };
+        self.resolve_step(known, request, branch, declared, Some(output));
+    }
+
     /// Resolves a step before the decision. If it is declared done, the run continues; otherwise
     /// the run aborts.
     fn resolve_step(
@@ -100,6 +120,7 @@ impl Transition<'_> {
         request: RequestId,
         branch: Index,
         declared: Resolution,
+        output: Option<JsonText>,
     ) {
         let Some(voting) = &self.live.voting else { return };
         if usize::from(branch) >= voting.branches.len() || voting.vote(branch).is_some() {
@@ -125,7 +146,8 @@ impl Transition<'_> {
         let Resolution { committed: is_done, reason, .. } = declared;
         self.answer(request, Answer::Taken);
         if is_done {
-            let output = if known.is_wait(branch) { null_output() } else { JsonText::default() };
+            let output = output.or_else(|| known.is_wait(branch).then(null_output));
+            let output = output.unwrap_or_default();
             return self.complete_step(known.run, branch, output, Some(reason));
         }
         let refusal =

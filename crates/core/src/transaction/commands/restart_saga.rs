@@ -5,6 +5,8 @@
 //! * All undos are over before, and none is repeated afterwards: it could revert the new work.
 //! * Deliveries that would still announce the abort are cancelled.
 //! * A run is restarted once. A repeated command changes nothing.
+//! * A cancellation that comes after the abort is recorded, unless the restart was first. So either
+//!   its sender learns of the next try, or a restart that respects cancellations is refused.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 
@@ -15,10 +17,14 @@ use crate::{
     machine::{Misfit, require},
     plan::Kind,
     transaction::{
-        Activity, Answer, Fate, Index, Known, Live, Progress, Record, indices,
+        Activity, Answer, Decision, Fate, Index, Known, Live, Progress, Record, indices,
         transition::Transition,
     },
+    vote::Cause,
 };
+
+/// The code of an abort on request.
+pub(crate) const CALLER_ABORT: &str = "caller_abort";
 
 /// The try that follows a restarted run. After a crash it may not have begun yet.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -62,6 +68,13 @@ impl Known {
     /// The try that follows this run, if an operator has restarted it.
     pub fn next_try(&self) -> Option<&NextTry> {
         self.failures_and_restart.as_ref()?.next_try.as_ref()
+    }
+
+    /// Whether somebody has asked to abort the run, before it aborted or afterwards.
+    pub fn is_cancelled(&self) -> bool {
+        let is_reason =
+            matches!(&self.decision, Some(Decision::Abort(it)) if it.refusal.code == CALLER_ABORT);
+        is_reason || self.failures_and_restart.as_ref().is_some_and(|it| it.is_cancelled)
     }
 
     /// Returns the deliveries that a restart would cancel.
@@ -116,6 +129,29 @@ impl Known {
 }
 
 impl Transition<'_> {
+    /// Records a cancellation if a restart could otherwise take the run for one that has failed.
+    pub(crate) fn cancel_aborted_command(&mut self, request: RequestId, reason: String) {
+        let has_failed = |known: &Known| matches!(&known.decision, Some(Decision::Abort(it)) if it.refusal.cause != Cause::Business);
+        if self.known.is_some_and(|known| {
+            has_failed(known) && !known.is_cancelled() && known.next_try().is_none()
+        }) {
+            self.out.force(Record::Cancelled { reason });
+        }
+        self.answer(request, Answer::Taken);
+    }
+
+    pub(crate) fn restart_unless_cancelled(
+        &mut self,
+        request: RequestId,
+        next: Box<NextTry>,
+        reason: String,
+    ) {
+        match self.known.is_some_and(|known| known.is_cancelled() && known.next_try().is_none()) {
+            true => self.answer(request, Answer::WrongState("it has just been cancelled")),
+            false => self.restart_command(request, next, reason),
+        }
+    }
+
     /// Cancels the remaining deliveries, and records the next try.
     pub(crate) fn restart_command(
         &mut self,

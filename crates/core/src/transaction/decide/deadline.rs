@@ -19,7 +19,7 @@ use crate::{
 
 impl Known {
     /// The time at which the run aborts, if it still can.
-    pub(crate) fn deadline_ms(&self) -> Option<u64> {
+    pub fn deadline_ms(&self) -> Option<u64> {
         let terms = &self.plan.as_ref()?.terms;
         let can_abort = self.decision.is_none() && terms.ask.is_none() && !self.is_past_no_return();
         terms.deadline_ms.filter(|_| can_abort)
@@ -122,7 +122,7 @@ impl Transition<'_> {
         let Some((run, plan)) = self.undecided_plan() else { return };
         if let Some(at_ms) = plan.terms.deadline_ms.filter(|_| self.run_past_no_return().is_none())
         {
-            self.out.effect(Effect::ArmAt { timer: Timer::Deadline(run), at_ms });
+            self.out.effect(Effect::ArmAt { timer: self.deadline_timer(run), at_ms });
         }
     }
 }

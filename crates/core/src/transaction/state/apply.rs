@@ -102,6 +102,8 @@ impl Known {
             Record::Restarted { next, .. } => {
                 self.failures_and_restart_mut().next_try = Some((**next).clone())
             }
+            Record::Cancelled { .. } => self.failures_and_restart_mut().is_cancelled = true,
+            Record::Extended { by_ms, .. } => self.apply_extension(*by_ms),
             Record::LeftQueue { at_ms } => self.apply_left_queue(*at_ms),
             Record::Finished => self.finished = true,
             Record::Claimed { ballot } => self.claimed = self.claimed.max(*ballot),

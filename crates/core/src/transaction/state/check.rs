@@ -80,6 +80,10 @@ impl Known {
             }
             Record::Failed { failure } => has(&failure.branch).and(planned),
             Record::Restarted { .. } => self.check_restarted(),
+            Record::Cancelled { .. } => {
+                require(self.is_aborted(), "the transaction is not aborted")
+            }
+            Record::Extended { .. } => planned.and(undecided),
             Record::Queued | Record::LeftQueue { .. } => {
                 require(self.is_queued(), "the transaction is not queued")
             }

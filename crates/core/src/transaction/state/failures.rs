@@ -45,12 +45,17 @@ pub struct CallFailure {
     pub function: Option<String>,
 }
 
-/// The saved state that only a run with a failure or a restart has.
+/// The saved state that only a run with a failure, or an operator's repair, has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct FailuresAndRestart {
     /// In the order of their branches and verbs.
     failures: Vec<CallFailure>,
     pub(crate) next_try: Option<NextTry>,
+    /// Whether it was cancelled after it had aborted.
+    pub(crate) is_cancelled: bool,
+    /// How often its deadline was moved, and how far in all.
+    pub(crate) extensions: u32,
+    pub(crate) extended_ms: u64,
 }
 
 impl CallFailure {
@@ -136,7 +141,7 @@ impl Transition<'_> {
         let recorded_count = recorded.map_or(0, |recorded| recorded.count);
         let has_grown = failure.count - recorded_count >= recorded_count.div_ceil(4);
         // A record moves its run to the top of the list, so a program that pages through the stuck
-        // runs would miss it.
+        // runs in that order would miss it.
         let keeps_its_place = recorded.is_some() && known.is_stuck();
         if !keeps_its_place && (failure.count <= ALWAYS_RECORDED || has_grown) {
             self.out.note(Record::Failed { failure });

@@ -321,6 +321,18 @@ records! {
             /// When, in ms since 1970. Its deadline counts from then.
             at_ms: u64,
         },
+        /// An operator has moved the deadline.
+        Extended {
+            /// By how much, in ms.
+            by_ms: u64,
+            /// The reason, and who gave the command.
+            reason: String,
+        },
+        /// Somebody has asked to abort a run that had aborted already, and so wants no restart.
+        Cancelled {
+            /// The reason, and who gave the command.
+            reason: String,
+        },
     }
 }
 

@@ -6,8 +6,12 @@
 //! * A refusal, the deadline and an operator still abort the run.
 
 use crate::{
+    id::RunId,
     plan::Kind,
-    transaction::{Activity, Fate, Index, Known, Live, Record, indices, transition::Transition},
+    transaction::{
+        Activity, Fate, Index, Known, Live, Record, Tried, indices, transition::Transition,
+    },
+    vote::{JsonText, Reply},
 };
 
 impl Known {
@@ -69,6 +73,27 @@ impl Transition<'_> {
         self.forget_recorded_progress(known);
         self.answer_callers_stuck();
         true
+    }
+
+    /// A step is done, but its output is so long that a later branch would lack a value. Once that
+    /// output is recorded, nobody can repair it. So the step pauses instead, if its plan says so.
+    pub(crate) fn on_unusable_output(
+        &mut self,
+        run: RunId,
+        branch: Index,
+        (output, detail): (JsonText, &str),
+        took_ms: u64,
+    ) {
+        let is_awaited = self.live.activity(branch) == Activity::Doing
+            && self.live.voting.as_ref().is_some_and(|voting| voting.run == run);
+        let pauses = |known: &&Known| is_awaited && known.may_pause(self.live, branch);
+        let Some(known) = self.known.filter(pauses) else {
+            return self.on_do_response(run, branch, Reply::Done(output), took_ms);
+        };
+        let progress = self.progress_mut(known, branch);
+        progress.may_be_done = true;
+        progress.tried = Some(Tried::again(progress.tried, took_ms));
+        self.try_pause(branch, detail);
     }
 
     /// After a restart: paused steps stay paused. They count as possibly done, because no record

@@ -26,6 +26,7 @@ impl Display for Timer {
             Self::Retry(run, branch) => write!(f, "retry {run} #{branch}"),
             Self::Lead(run) => write!(f, "lead {run}"),
             Self::Deadline(run) => write!(f, "deadline {run}"),
+            Self::ExtendedDeadline(run, number) => write!(f, "deadline {run} extension {number}"),
             Self::Due(run, branch, round) => write!(f, "due {run} #{branch} round {round}"),
         }
     }
@@ -105,6 +106,9 @@ impl Display for Input {
             Self::Acked { run, branch, ack, .. } => write!(f, "acked {run} #{branch} {ack}"),
             Self::Answered { run, branch, reply, took_ms } => {
                 write!(f, "answered {run} #{branch} after {took_ms}: {reply}")
+            }
+            Self::AnsweredInPart { run, branch, detail, .. } => {
+                write!(f, "answered {run} #{branch} in part: {detail}")
             }
             Self::AskedBack { run, reply } => write!(f, "asked back {run} {reply}"),
             Self::Add { request, branch } => write!(f, "add r{} {branch}", request.0),
