@@ -22,6 +22,8 @@
 
 pub mod log;
 
+#[doc(hidden)]
+pub mod by_name;
 pub mod documents;
 pub mod lanes;
 pub mod node_log;

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 use handfast_core::id::Cluster;
 
 use crate::{
+    by_name::{self, NamePage, NameQuery},
     lanes::Lanes,
     log::{Batch, Entry, FirstPages, Log, LogError, Position},
     scan::VisitMark,
@@ -103,6 +104,15 @@ pub trait LogReader: Send + Sync {
     /// # Errors
     /// See the trait.
     fn list(&self, query: &ListQuery) -> Result<Page, LogError>;
+
+    /// A page of streams in descending order of their names.
+    ///
+    /// # Errors
+    /// See the trait.
+    #[doc(hidden)]
+    fn list_by_name(&self, query: NameQuery<'_>) -> Result<NamePage, LogError> {
+        by_name::from_whole_list(self, query)
+    }
 
     /// Whether the storage has the index of labels, and no node without it can join. It does no
     /// I/O, and once it is true, it stays true.

@@ -4,13 +4,18 @@ use std::collections::BTreeMap;
 
 use super::{Check, Fresh, append, append_at, labelled, open, opened, read, reopen};
 use crate::{
+    by_name::NameQuery,
     log::{Change, Log},
     node_log::{LogReader, NodeLog},
     sqlite::{Line, ListQuery},
 };
 
-pub(super) const CHECKS: &[Check] =
-    &[lists_show_the_last_changed_first, open_streams_are_counted, a_reader_follows_every_change];
+pub(super) const CHECKS: &[Check] = &[
+    lists_show_the_last_changed_first,
+    pages_by_name_miss_no_stream_that_changes,
+    open_streams_are_counted,
+    a_reader_follows_every_change,
+];
 
 fn fill(log: &mut Box<dyn NodeLog>) {
     append(log, [labelled("a%", "working", "!m1 at:x at:y", true)]);
@@ -54,6 +59,9 @@ fn lists_show_the_last_changed_first(fresh: &mut Fresh<'_>) {
             let query = ListQuery { limit, ..query.clone() };
             let names: Vec<_> = lines(&*reader, &query).into_iter().map(|it| it.name).collect();
             assert_eq!(names, expected, "{query:?}");
+            let mut by_name = expected.to_vec();
+            by_name.sort_unstable_by(|one, other| other.cmp(one));
+            assert_eq!(names_by_name(&*reader, &query, 0, || ()), by_name, "{query:?}");
             if let Some(page) = reader.scan(&query).expect("scan") {
                 let listed = reader.list(&query).expect("list");
                 assert_eq!(page, listed, "{query:?}");
@@ -65,6 +73,41 @@ fn lists_show_the_last_changed_first(fresh: &mut Fresh<'_>) {
     let (name, state, label) = ("ab".into(), "done".into(), "at:x other".into());
     let last = Line { name, state, label, open: false, changed_at_ms: 7_000, last_position: 6 };
     assert_eq!(lines(&*reader, &all())[0], last);
+}
+
+/// The names of all pages in the order of names. `between` runs after each page.
+fn names_by_name(
+    reader: &dyn LogReader,
+    filter: &ListQuery,
+    since_ms: u64,
+    mut between: impl FnMut(),
+) -> Vec<String> {
+    let mut names = Vec::new();
+    let mut below = None;
+    loop {
+        let query = NameQuery { filter, below: below.as_deref(), since_ms };
+        let page = reader.list_by_name(query).expect("list by name");
+        assert!(page.lines.len() <= filter.limit, "{query:?}");
+        names.extend(page.lines.into_iter().map(|line| line.name));
+        if page.next.is_none() {
+            return names;
+        }
+        below = page.next;
+        between();
+    }
+}
+
+fn pages_by_name_miss_no_stream_that_changes(fresh: &mut Fresh<'_>) {
+    let disk = fresh();
+    let mut log = open(&*disk);
+    fill(&mut log);
+    let reader = log.reader();
+    let query = ListQuery { limit: 1, ..ListQuery::default() };
+    assert_eq!(names_by_name(&*reader, &query, 7_000, || ()), ["ab"]);
+    let change_both_ends = || {
+        append(&mut log, [labelled("A", "failed", "!m2", true), labelled("b", "done", "", false)]);
+    };
+    assert_eq!(names_by_name(&*reader, &query, 0, change_both_ends), ["b", "ab", "a_", "a%", "A"]);
 }
 
 fn open_streams_are_counted(fresh: &mut Fresh<'_>) {

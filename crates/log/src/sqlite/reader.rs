@@ -21,6 +21,7 @@ use super::{
     records, scan, schema, to_sql,
 };
 use crate::{
+    by_name::{NamePage, NameQuery},
     files::Files,
     log::{Entry, LogError, Position},
     node_log::LogReader,
@@ -122,6 +123,10 @@ impl LogReader for Readers {
             return self.list(query);
         }
         self.ask(|it| labels::page(&it.connection, query, words).map_err(fault("read", &it.file)))
+    }
+
+    fn list_by_name(&self, query: NameQuery<'_>) -> Result<NamePage, LogError> {
+        self.ask(|it| scan::page_by_name(&it.connection, query).map_err(fault("read", &it.file)))
     }
 
     fn find_labelled(&self, word_prefix: &str, limit: usize) -> Result<Vec<Line>, LogError> {

@@ -2,13 +2,16 @@
 
 use std::ops::ControlFlow;
 
-use rusqlite::Connection;
+use rusqlite::{Connection, OptionalExtension as _, named_params, params};
 
 use super::{
-    reader::{ListQuery, Page, select},
+    reader::{ListQuery, Page, WALK_MAX, select, select_with},
     to_sql,
 };
-use crate::scan::{SCAN_MAX, VisitMark};
+use crate::{
+    by_name::{NamePage, NameQuery},
+    scan::{SCAN_MAX, VisitMark},
+};
 
 /// See [`LogReader::scan`](crate::LogReader::scan).
 pub(super) fn page(connection: &Connection, query: &ListQuery) -> rusqlite::Result<Option<Page>> {
@@ -28,6 +31,28 @@ pub(super) fn page(connection: &Connection, query: &ListQuery) -> rusqlite::Resu
     lines.sort_unstable_by_key(|line| std::cmp::Reverse(line.last_position));
     let next = lines.last().filter(|_| lines.len() >= query.limit).map(|line| line.last_position);
     Ok(Some(Page { lines, next }))
+}
+
+/// A page in the order of names, which looks at [`WALK_MAX`] streams at most.
+pub(super) fn page_by_name(
+    connection: &Connection,
+    query: NameQuery<'_>,
+) -> rusqlite::Result<NamePage> {
+    let (least, below) = query.bounds();
+    let sql = "SELECT name FROM stream WHERE name >= ?1 AND name < ?2
+        ORDER BY name DESC LIMIT 1 OFFSET ?3";
+    let lowest: Option<String> = connection
+        .prepare_cached(sql)?
+        .query_row(params![least, below, to_sql(WALK_MAX - 1)], |row| row.get(0))
+        .optional()?;
+    let source = "stream WHERE name >= :lowest AND name < :below AND changed_at_ms >= :since AND";
+    let parameters = named_params! {
+        ":lowest": lowest.as_deref().unwrap_or(least),
+        ":below": below,
+        ":since": to_sql(query.since_ms),
+    };
+    let lines = select_with(connection, query.filter, source, "name", parameters)?;
+    Ok(query.page_of_walk(lines, lowest))
 }
 
 /// See [`LogReader::visit_marks`](crate::LogReader::visit_marks).

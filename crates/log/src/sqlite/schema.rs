@@ -99,7 +99,7 @@ pub const MIGRATIONS: &[&str] = &[
     ) WITHOUT ROWID;
 ",
     "
-    -- A run may be queued.
+    -- A run may be queued, have a later deadline, or be cancelled after its abort.
 ",
 ];
 

@@ -16,6 +16,7 @@ use handfast_log::{Line, ListQuery, LogError, LogReader, Page, Position};
 use handfast_runtime::now_ms;
 use parking_lot::Mutex;
 
+mod by_name;
 mod selection;
 
 pub use selection::LogSelection;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use handfast_log::{
     Entry, Line, ListQuery, LogError, LogReader, Page,
+    by_name::{NamePage, NameQuery},
     scan::{OneAtATime, SCAN_MAX, VisitMark},
     sqlite::WALK_MAX,
     transfer::{Export, LogItem},
@@ -35,6 +36,20 @@ const SCAN: &str = "SELECT name, state, label, is_open, changed_at_ms, last_posi
             AND position(' '::bytea || $7 IN ' '::bytea || label) > 0) \
         AND ($8 = '' OR substring(name FOR length($8)) = $8) \
     ORDER BY last_position + 0 DESC LIMIT $3";
+
+/// The name at which a page by names stops looking.
+const END_OF_WALK: &str = "SELECT name FROM {s}.stream WHERE kind = $1 AND name >= $2 AND name < $3 \
+    ORDER BY name DESC OFFSET $4 LIMIT 1";
+
+/// The subquery's `OFFSET` keeps the filters from choosing another index than that of names.
+const BY_NAME: &str = "SELECT name, state, label, is_open, changed_at_ms, last_position FROM ( \
+        SELECT * FROM {s}.stream WHERE kind = $1 AND name >= $2 AND name < $3 \
+        ORDER BY name DESC OFFSET 0) AS walk \
+    WHERE changed_at_ms >= $5 AND (is_open OR NOT $6) \
+        AND (cardinality($7) = 0 OR state = ANY ($7)) \
+        AND position($8 IN ' '::bytea || label || ' '::bytea) > 0 \
+        AND position($9 IN ' '::bytea || label) > 0 \
+    ORDER BY name DESC LIMIT $4";
 
 /// A page of marks in one row, because a row for each stream would take ten times the memory. Pages
 /// go by name, which a stream keeps when it changes between two of them.
@@ -154,6 +169,39 @@ impl LogReader for Lists {
         let lines = named.map(|row| line(&self.rows, row)).collect::<Result<Vec<_>, _>>()?;
         let goes_on = lines.len() == query.limit || lines.len() < rows.len();
         Ok(Page { lines, next: rows.last().filter(|_| goes_on).map(|row| number(row, 5)) })
+    }
+
+    fn list_by_name(&self, query: NameQuery<'_>) -> Result<NamePage, LogError> {
+        let filter = query.filter;
+        // No word has a space.
+        if filter.label.iter().chain(&filter.starts).any(|word| word.contains(' ')) {
+            return Ok(NamePage::default());
+        }
+        let (least, below) = query.bounds();
+        let (least, below) = (least.as_bytes(), below.as_bytes());
+        let offset = capped(WALK_MAX - 1);
+        let args = [arg(&self.kind), arg(&least), arg(&below), arg(&offset)];
+        let lowest = self.rows.names(&self.reader.read_settled(END_OF_WALK, &args)?)?.pop_first();
+        let from = lowest.as_deref().map_or(least, str::as_bytes);
+        let (most, since_ms) = (capped(filter.limit), capped(query.since_ms));
+        let states: Vec<_> = filter.states.iter().map(String::as_bytes).collect();
+        let word =
+            filter.label.as_ref().map_or(" ".into(), |word| format!(" {word} ")).into_bytes();
+        let start = format!(" {}", filter.starts.as_deref().unwrap_or_default()).into_bytes();
+        let args = [
+            arg(&self.kind),
+            arg(&from),
+            arg(&below),
+            arg(&most),
+            arg(&since_ms),
+            arg(&filter.open_only),
+            arg(&states),
+            arg(&word),
+            arg(&start),
+        ];
+        let rows = self.reader.read_settled(BY_NAME, &args)?;
+        let lines = rows.iter().map(|row| line(&self.rows, row)).collect::<Result<_, _>>()?;
+        Ok(query.page_of_walk(lines, lowest))
     }
 
     fn find_labelled(&self, word_prefix: &str, limit: usize) -> Result<Vec<Line>, LogError> {

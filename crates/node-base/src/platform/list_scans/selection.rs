@@ -8,7 +8,7 @@ use handfast_log::{Line, ListQuery, LogError, LogReader, Page, Position};
 use super::{Scans, WALKS_MAX};
 
 /// With several writers, the times of neighbouring positions may be out of order by this much.
-const DISORDER_MS: u64 = 2_000;
+pub(super) const DISORDER_MS: u64 = 2_000;
 /// Most reads for one page, besides those of single lines.
 const READS_MAX: usize = 20;
 /// The lines of a read that follows one whose lines were all outside of the range.
@@ -28,7 +28,7 @@ pub struct LogSelection {
 }
 
 impl LogSelection {
-    fn is_in_range(&self, line: &Line) -> bool {
+    pub(super) fn is_in_range(&self, line: &Line) -> bool {
         self.since_ms.is_none_or(|since_ms| line.changed_at_ms >= since_ms)
             && self.until_ms.is_none_or(|until_ms| line.changed_at_ms < until_ms)
     }
@@ -105,7 +105,7 @@ fn cursor_at(
 }
 
 /// Whether the first line below the cursor is known to have changed before `oldest_ms`.
-fn is_older_below(
+pub(super) fn is_older_below(
     reader: &dyn LogReader,
     cursor: Option<Position>,
     oldest_ms: u64,
@@ -115,7 +115,7 @@ fn is_older_below(
 }
 
 /// The first line below a cursor. After an empty page it reads on, but not below `lowest`.
-fn newest_line(
+pub(super) fn newest_line(
     reader: &dyn LogReader,
     mut before: Option<Position>,
     lowest: Position,
