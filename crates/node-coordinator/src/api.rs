@@ -13,6 +13,7 @@ mod commands;
 mod cuts;
 mod details;
 mod dry_run;
+mod extend;
 pub(super) mod joins;
 mod known;
 mod leases;
@@ -20,6 +21,7 @@ mod lists;
 mod queues;
 pub(super) mod replies;
 mod reschedule;
+mod resolve;
 pub(super) mod scoped;
 mod search;
 pub(super) mod sessions;
@@ -115,7 +117,10 @@ impl Api {
         let resources = self.recovery.resource_views().await;
         let troubles = self.telemetry.troubles();
         let open = (self.runs.open_and_stuck(), troubles.mixed(), troubles.waiting.by_kind());
-        self.telemetry.metrics().text(others, open, self.execution.protocols().counts(), &resources)
+        let messages = self.execution.protocols().counts();
+        let deadlines = troubles.first_deadlines_of_stuck_runs().into_iter();
+        let left = deadlines.map(|(saga, at_ms)| (saga, at_ms.saturating_sub(self.runs.now_ms())));
+        self.telemetry.metrics().text(others, open, messages, &resources, left)
     }
 
     /// The current state of a transaction, with its timeline.

@@ -35,6 +35,7 @@ use handfast_core::{
 };
 use handfast_node_base::platform::cluster::node_calls::Members;
 use handfast_runtime::{Effects, Refused};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use self::{
@@ -65,6 +66,9 @@ pub(crate) struct Execution {
     isolation: Arc<Isolation>,
     protocols: Protocols,
     by_resource: VersionedTable<BTreeMap<String, Arc<ResourceQueues>>>,
+    /// The places of ordered deliveries at resources that are not configured, by their names. A
+    /// reload may bring such a resource back.
+    unconfigured_order: Mutex<BTreeMap<String, OrderedQueues>>,
     throttles: Throttles,
     /// How many calls of one queue may wait in memory.
     window: usize,
@@ -105,6 +109,7 @@ impl Execution {
             isolation: Arc::clone(isolation),
             protocols,
             by_resource: VersionedTable::new(BTreeMap::new()),
+            unconfigured_order: Mutex::default(),
             throttles: Throttles::new(members),
             window: runs.table().backlog_min().clamp(1, backlog::WINDOW_MAX),
             backlog_count: AtomicUsize::new(0),
@@ -121,7 +126,11 @@ impl Execution {
                 let queues = ResourceQueues {
                     calls: CallQueue::new(resource.calls_max),
                     targets: TargetQueues::default(),
-                    ordered: OrderedQueues::default(),
+                    ordered: self
+                        .unconfigured_order
+                        .lock()
+                        .remove(&resource.name)
+                        .unwrap_or_default(),
                     order_permits: Arc::new(Semaphore::new(self.window)),
                     read_ahead_permits: Arc::new(Semaphore::new(self.window)),
                 };
@@ -210,6 +219,7 @@ pub(crate) fn refuse(execution: &Execution, refused: Vec<Refused<Transaction>>) 
             Input::Voted { .. }
             | Input::Acked { .. }
             | Input::Answered { .. }
+            | Input::AnsweredInPart { .. }
             | Input::ItemAnswered { .. }
             | Input::AskedBack { .. }
             | Input::Checked { .. }

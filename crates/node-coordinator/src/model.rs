@@ -15,6 +15,7 @@ mod items;
 mod marked_calls;
 mod messages;
 pub mod next_try;
+pub(super) mod output_users;
 mod records;
 mod replies;
 pub(super) mod requests;

@@ -211,3 +211,53 @@ async fn reaches(world: &World, gid: &str, state: &str) {
     };
     tokio::time::timeout(crate::services::AMPLE, reached).await.expect("it comes there");
 }
+
+/// Sends the messages `m0` to `m9` of one key, which their service does not take.
+async fn ten_waiting_messages(status: u16) -> (World, Service, Vec<String>) {
+    let service = Service::start(move |_| (status, Json::Null)).await;
+    let world = World::new(&[("resources.svc.url", &service.url)]);
+    let sent = Vec::from_iter((0..10).map(|number| format!("m{number}")));
+    for gid in &sent {
+        send(&world, message(gid, "k")).await;
+    }
+    service.hears(1).await;
+    (world, service, sent)
+}
+
+async fn assert_arrive_in_order(world: &World, service: &Service, sent: &[String]) {
+    for gid in sent {
+        ends(world, gid, "committed").await;
+    }
+    let mut heard = gids(service);
+    heard.dedup();
+    assert_eq!(heard, sent);
+}
+
+#[tokio::test]
+async fn deliveries_that_are_retried_after_a_restore_keep_their_order() {
+    let (world, service, sent) = ten_waiting_messages(503).await;
+    let world = world.restart_after(|data| std::fs::write(data.join("accept-loss"), "").unwrap());
+    let world = world.await;
+    service.answer(well);
+    for gid in sent.iter().rev() {
+        shows(&world, gid, |shown| shown["stuck"] == true).await;
+        let retry = json!({ "reason": "it has not arrived" });
+        let told = world.post(&format!("/v1/transactions/{gid}:retry"), retry).await;
+        assert_eq!(told.status.as_u16(), 200, "{}", told.body);
+    }
+    assert_arrive_in_order(&world, &service, &sent).await;
+}
+
+#[tokio::test]
+async fn edited_deliveries_keep_their_places() {
+    let (world, service, sent) = ten_waiting_messages(404).await;
+    shows(&world, "m0", |shown| shown["stuck"] == true).await;
+    service.answer(|heard| (if heard.call == "POST /moved" { 200 } else { 404 }, Json::Null));
+    let branch =
+        json!({ "name": "tell", "resource": "svc", "kind": "deliver", "do": "POST /moved" });
+    let edit =
+        json!({ "filter": { "resource": "svc" }, "branch": branch, "reason": "it has moved" });
+    let done = world.post("/v1/transactions:edit", edit).await.body;
+    assert_eq!(done["taken"].as_array().unwrap().len(), 10, "{done}");
+    assert_arrive_in_order(&world, &service, &sent).await;
+}

@@ -6,6 +6,7 @@ mod leases;
 mod locks;
 mod refusals;
 mod sick;
+mod stops;
 mod throttles;
 
 use std::time::Duration;

@@ -62,6 +62,27 @@ pub struct BulkResolveRequest {
     pub dry_run: Option<bool>,
 }
 
+/// Moves the deadlines of many runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct BulkExtend {
+    /// The transactions to which the command is given.
+    pub filter: TransactionFilter,
+    /// By how much, such as `3d`.
+    pub by: String,
+    /// Why; kept with the transactions.
+    #[serde(default)]
+    pub reason: String,
+    /// As in `:extend` of one transaction.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outlast_barriers: bool,
+    /// Only return what would happen, like `?dry_run=true`.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub dry_run: Option<bool>,
+}
+
 /// The result of a bulk command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
@@ -74,8 +95,7 @@ pub struct BulkDone {
     /// In a dry run, the warnings by gid: for example, that a transaction would become mixed.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub warnings: std::collections::BTreeMap<String, String>,
-    /// The transactions that were already committed, or aborted, as the command wants. They did not
-    /// get it.
+    /// The transactions that were already committed, or aborted, as the command wants.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub already: Vec<String>,
     /// The transactions that refused the command, each with the reason.

@@ -6,6 +6,9 @@ use percent_encoding::percent_decode_str;
 /// The header with the reason of an operator's command, as percent-encoded UTF-8.
 pub const REASON: &str = "handfast-reason";
 
+/// The header of a start with the gid of the transaction whose step sends it.
+pub const PARENT: &str = "handfast-parent";
+
 /// Why headers or names are not a call of Handfast.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

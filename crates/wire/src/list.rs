@@ -84,7 +84,7 @@ pub struct StuckAt {
     pub last_answer: String,
 }
 
-/// One page of a list, the newest first.
+/// One page of a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = TransactionPage))]
 #[non_exhaustive]
@@ -97,6 +97,24 @@ pub struct TransactionList {
     /// What this page may lack, because a node of the cluster is away. Absent if it lacks nothing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unchecked: Vec<String>,
+    /// Present on the first of several pages in the order `changed`. A transaction that changes
+    /// moves to the top of that order, so later pages may lack it. After the last page, pass this
+    /// as `after`: those pages have the transactions that existed at the first page, and have
+    /// changed since. Some of them have been listed before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recheck: Option<String>,
+}
+
+/// The order of a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ListOrder {
+    /// The transaction that changed last comes first.
+    Changed,
+    /// By gid, descending. The pages have each run once, if it fits the filter all the time.
+    Gid,
 }
 
 /// Filters of a list.
@@ -145,4 +163,7 @@ pub struct TransactionFilter {
     /// Only transactions that last changed before this time, in milliseconds since 1970.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<u64>,
+    /// The order of the pages; `changed` by default. Bulk commands always go by `gid`.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub order: Option<ListOrder>,
 }

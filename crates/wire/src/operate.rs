@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{Outcome, not_null};
+use super::{Outcome, RawJson, not_null};
 
 /// The reason of a `:commit` or `:abort`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,16 +65,45 @@ pub struct AbortTransaction {
 }
 
 /// Declares how a branch ended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = Resolve))]
 #[serde(deny_unknown_fields)]
-pub struct Resolve {
+#[non_exhaustive]
+pub struct ResolveRequest {
     /// The name of the branch.
     pub branch: String,
     /// How the branch ended, as the operator saw it: `committed` or `aborted`.
     pub outcome: Outcome,
     /// Why; kept with the transaction.
     pub reason: String,
+    /// The output of a step that is declared done before the decision, in at most 64 KiB. It is
+    /// needed if a later branch uses that output.
+    #[serde(default, skip_serializing_if = "RawJson::is_null")]
+    pub output: RawJson,
+}
+
+/// Moves the deadline of a run that is not decided.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Extend {
+    /// By how much, such as `3d`.
+    pub by: String,
+    /// Why; kept with the transaction.
+    #[serde(default)]
+    pub reason: String,
+    /// Also if the deadline then is more than 7 days after the first one. Barriers keep a step's
+    /// row for the first deadline, and an undo whose row is pruned undoes nothing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outlast_barriers: bool,
+}
+
+impl Extend {
+    /// Moves the deadline by a duration such as `3d`.
+    pub fn new(by: &str, reason: &str) -> Self {
+        Self { by: by.into(), reason: reason.into(), outlast_barriers: false }
+    }
 }
 
 /// Tries branches again now.

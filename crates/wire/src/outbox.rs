@@ -63,6 +63,9 @@ pub struct Start {
     /// The prefix of the route whose responses the application's SDK marks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub marked_route: Option<String>,
+    /// The gid of the transaction whose step inserts the row.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
 }
 
 /// Sends a signal to a run.

@@ -21,6 +21,9 @@ pub struct Restart {
     /// The version of the saga for the new try; that of the aborted run if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u32>,
+    /// Refuse the restart if the run has a caution, as a bulk restart would leave it out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_without_cautions: bool,
 }
 
 /// The result of a restart.
@@ -48,7 +51,8 @@ pub struct Restarted {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gid_uses: Vec<String>,
     /// Why a bulk restart would leave this run out: `cancelled`, `refused`, `signalled`,
-    /// `announced`, `step_without_undo` or `resolved`.
+    /// `no_failed_step`, `has_parent`, `before_restore`, `announced`, `step_without_undo` or
+    /// `resolved`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cautions: Vec<String>,
 }
@@ -87,8 +91,8 @@ pub struct BulkRestarted {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restarted_as: BTreeMap<String, String>,
     /// The gids that were left out, by cause: `not_a_saga`, `subscription`, `superseded`,
-    /// `cancelled`, `refused`, `signalled`, `announced`, `step_without_undo`, `resolved` or
-    /// `restarted_before`.
+    /// `cancelled`, `refused`, `signalled`, `no_failed_step`, `has_parent`, `before_restore`,
+    /// `announced`, `step_without_undo`, `resolved` or `restarted_before`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub left_out: BTreeMap<String, Vec<String>>,
     /// The places that use the gid, by saga and version, such as `order@3`.

@@ -141,7 +141,7 @@ pub enum ReleaseLocks {
     BeforeDeliveries,
 }
 
-/// How hard it is to undo a step. Only `handfast saga lint` uses this.
+/// How hard it is to undo a step. `handfast saga lint` and bulk restarts use this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(rename_all = "snake_case")]

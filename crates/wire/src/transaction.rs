@@ -98,6 +98,9 @@ pub struct TransactionView {
     /// Present while the run waits for its turn to begin. Its state is then `running`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queued: Option<crate::QueuedRun>,
+    /// The gid of the transaction whose step has started this run. Only a `GET` returns it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
 }
 
 impl TransactionView {
@@ -130,6 +133,7 @@ impl TransactionView {
             restart_of: None,
             restarted_as: None,
             queued: None,
+            parent: None,
         }
     }
 }

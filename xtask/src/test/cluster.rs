@@ -39,6 +39,9 @@ pub const MODULES: [&str; 26] = [
 const ON_FILES: &[&str] = &[
     "audit::only_repairs_go_on_while_the_trail_cannot_be_written",
     "events::damage::",
+    "workers::stops::a_run_that_has_ended_after_a_restore_keeps_no_lock_over_a_restart",
+    "ordered::deliveries_that_are_retried_after_a_restore_keep_their_order",
+    "sagas::restarts::causes::a_run_from_before_a_restore_is_left_out",
     "events::operate::the_node_gives_the_space_of_deleted_events_back",
     "api::a_damaged_transaction_does_not_stop_the_node",
     "events::operate::a_clock_that_was_ahead_is_reported_until_an_operator_resets_it",

@@ -5,20 +5,31 @@
 //! transaction gets the command at the node that runs it, and the response says for each whether it
 //! took the command, refused it, or has an unknown result.
 
+use std::time::{Duration, Instant};
+
 use futures_util::{StreamExt, stream};
 use handfast_core::transaction::Command;
 use handfast_node_base::{
-    platform::operator_commands::{self, needed_reason},
+    platform::{
+        backoff::Backoff,
+        operator_commands::{self, needed_reason},
+    },
     problem::{Problem, codes},
 };
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use super::{at_holder::ForwardedCommand, lists::options::ListOptions, scoped::ScopedApi};
-use crate::model::{check_outcome, checks, view};
+use super::{
+    at_holder::ForwardedCommand, extend::extension_ms, lists::options::ListOptions,
+    scoped::ScopedApi,
+};
+use crate::model::{Rejected, check_outcome, checks, view};
 
 /// The maximum number of transactions that get the command at the same time.
 const AT_ONCE: usize = 32;
+/// How long an edit waits for a call that is under way. The edit of one ordered delivery lets the
+/// next one be called, which fails until it is edited too.
+const CALL_ENDS_WITHIN: Duration = Duration::from_secs(2);
 
 /// An operator command to one page of the transactions that a filter selects.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -36,6 +47,8 @@ pub enum BulkOperation {
     Resolve(wire::BulkResolveRequest),
     /// Repeats the work of their branches that a database has lost.
     Rerun(wire::BulkRequest),
+    /// Moves their deadlines.
+    Extend(wire::BulkExtend),
 }
 
 /// The transactions of a bulk command, its checked reason, and whether it is a dry run.
@@ -78,7 +91,8 @@ impl ScopedApi<'_> {
             let detail = "the filter is empty, and means all of them";
             return Err(Problem::new(&codes::NO_FILTER, detail));
         }
-        ListOptions::new(filter, self.api.is_migrated())
+        // In the order of changes, a run that is being retried would jump over the cursor.
+        Ok(ListOptions { is_by_gid: true, ..ListOptions::new(filter, self.api.is_migrated())? })
     }
 }
 
@@ -106,6 +120,7 @@ impl BulkOperation {
             }
             Self::Edit(bulk) => &mut bulk.filter,
             Self::Resolve(bulk) => &mut bulk.filter,
+            Self::Extend(bulk) => &mut bulk.filter,
         };
         *filter = wire::ListFilter::from(filter.clone()).into();
         command
@@ -149,6 +164,17 @@ impl BulkOperation {
                     Bulk::Rerun { at: filter.resource.clone(), error: filter.error.clone() };
                 Ok((page(filter, needed_reason(reason)?, dry_run), rerun))
             }
+            Self::Extend(wire::BulkExtend {
+                filter,
+                by,
+                reason,
+                outlast_barriers,
+                dry_run,
+                ..
+            }) => {
+                let extend = Bulk::Extend { by_ms: extension_ms(&by)?, outlast_barriers };
+                Ok((page(filter, operator_commands::reason(reason)?, dry_run), extend))
+            }
         }
     }
 }
@@ -179,6 +205,8 @@ enum Bulk {
     },
     /// Runs lost branches again: all of them, or those at one resource or with one error.
     Rerun { at: Option<String>, error: Option<String> },
+    /// Moves the deadline.
+    Extend { by_ms: u64, outlast_barriers: bool },
 }
 
 impl Bulk {
@@ -198,6 +226,9 @@ impl Bulk {
         match self {
             Self::Same(command) => Ok(vec![command.clone()]),
             Self::Edit(edit) => Ok(vec![to.checked_edit(gid, wire::Edit::clone(edit)).await?.0]),
+            Self::Extend { by_ms, outlast_barriers } => {
+                Ok(vec![to.checked_extension(gid, *by_ms, *outlast_barriers).await?])
+            }
             Self::Rerun { at, error } => {
                 let lost = api.lost(gid, at.as_deref()).await?;
                 let lost = api.with_error(gid, lost, error.as_deref()).await?.into_iter();
@@ -209,7 +240,11 @@ impl Bulk {
                 let committed = *committed;
                 let anyway = false;
                 let resolve = |branch| Command::Resolve { branch, committed, anyway };
-                Ok(stuck.into_iter().map(resolve).collect())
+                let commands = Vec::from_iter(stuck.into_iter().map(resolve));
+                for command in &commands {
+                    to.check_declared_output(gid, command).await?;
+                }
+                Ok(commands)
             }
         }
     }
@@ -234,8 +269,13 @@ async fn run(
     let next = page.next;
     let unchecked = page.unchecked;
     let mut done = wire::BulkDone { dry_run, next, unchecked, ..wire::BulkDone::default() };
-    let is_done = |line: &wire::ListedTransaction| bulk.is_done(line.state);
-    let (already, lines): (Vec<_>, Vec<_>) = page.transactions.into_iter().partition(is_done);
+    // An aborted run of a saga still gets an abort, which keeps it out of bulk restarts.
+    let records_cancellation = |line: &wire::ListedTransaction| {
+        matches!(bulk, Bulk::Same(Command::Abort)) && line.saga.is_some() && !dry_run
+    };
+    let needs_nothing =
+        |line: &wire::ListedTransaction| bulk.is_done(line.state) && !records_cancellation(line);
+    let (already, lines): (Vec<_>, Vec<_>) = page.transactions.into_iter().partition(needs_nothing);
     done.already = already.into_iter().map(|line| line.gid).collect();
     let results = lines.into_iter().map(|line| async move {
         let forwarded = |()| {
@@ -245,11 +285,12 @@ async fn run(
         };
         let here = |()| run_one(to, why, &line.gid, bulk, dry_run);
         let result = to.api.role.run_or_forward((), forwarded, here).await;
-        (line.gid, result)
+        (line.gid, bulk.is_done(line.state), result)
     });
     let mut results = stream::iter(results).buffered(AT_ONCE);
-    while let Some((gid, result)) = results.next().await {
+    while let Some((gid, was_done, result)) = results.next().await {
         match result {
+            Ok(_) if was_done => done.already.push(gid),
             Ok(warning) => {
                 done.warnings.extend(warning.map(|warning| (gid.clone(), warning)));
                 done.taken.push(gid);
@@ -286,8 +327,7 @@ async fn run_one(
                 warning = warning.take().or(dry.warning);
             }),
             false => {
-                let wait_ms = to.rules.limits.wait_ms_max;
-                let known = to.api.command(gid, command.clone(), why, wait_ms).await;
+                let known = give_between_calls(to, gid, &command, why).await;
                 if known.as_ref().is_ok_and(|known| *known == view::unknown(gid)) {
                     let detail = "the node stopped, lost its store or gave the transaction away";
                     return Err(Problem::new(&codes::UNKNOWN, detail));
@@ -304,4 +344,22 @@ async fn run_one(
         }
     }
     refused.map_or(Ok(warning), Err)
+}
+
+/// Gives a command, and repeats an edit for a while if a call of its branch is under way.
+async fn give_between_calls(
+    to: ScopedApi<'_>,
+    gid: &str,
+    command: &Command,
+    why: (&str, &str),
+) -> Result<wire::TransactionView, Rejected> {
+    let end = Instant::now() + CALL_ENDS_WITHIN;
+    let mut backoff = Backoff::new();
+    loop {
+        let may_repeat = matches!(command, Command::Edit { .. }) && Instant::now() < end;
+        match to.api.command(gid, command.clone(), why, to.rules.limits.wait_ms_max).await {
+            Err(Rejected::CallUnderWay) if may_repeat => backoff.wait().await,
+            answered => return answered,
+        }
+    }
 }

@@ -17,7 +17,7 @@ use handfast_core::{
     },
 };
 use handfast_log::Entry;
-use handfast_node_base::platform::backoff::Backoff;
+use handfast_node_base::{platform::backoff::Backoff, problem::codes::CALLER_ABORT};
 use handfast_wire as wire;
 
 use super::{Api, signals::index_of};
@@ -72,18 +72,32 @@ impl Api {
         let name = command.name();
         let branch = command.branch();
         tracing::info!(gid, by, command = name, branch, reason, "a command");
-        let changes = matches!(command, Command::Edit { .. } | Command::Resolve { .. });
+        let changes = matches!(
+            command,
+            Command::Edit { .. } | Command::Resolve { .. } | Command::ResolveWithOutput { .. }
+        );
         let changed = branch.filter(|_| changes).map(str::to_owned);
         // The machine refuses to change a step during its call. It does resolve an undo then, whose
         // call no worker may take afterwards.
         Box::pin(self.withdraw_waiting_calls(gid, changed.as_deref())).await;
+        if let Command::Edit { branch, .. } = &command
+            && let Some(known) = self.runs.known(gid).await?
+            && let Some(at) = index_of(&known, branch)
+        {
+            self.execution.withdraw_waiting_delivery(gid, &known, at);
+        }
         let detail = ResponseDetail::WithTimeline;
         let is_abort = command.is_abort();
         let shown = self.send_command(gid, command, (reason, by), detail, wait_ms).await;
         Box::pin(self.withdraw_waiting_calls(gid, changed.as_deref())).await;
-        let shown = shown?;
-        // This follows the machine's response, so it sees every restart that came before the abort.
+        let mut shown = shown?;
         if is_abort && shown.saga.is_some() {
+            let had_aborted = shown.reason.as_ref().is_some_and(|it| it.code != CALLER_ABORT.name);
+            if had_aborted && !self.runs.has_older_nodes() {
+                let command = Command::CancelAborted;
+                shown = self.send_command(gid, command, (reason, by), detail, wait_ms).await?;
+            }
+            // This follows the machine's response, so it sees every restart that came before.
             match Box::pin(self.check_not_restarted(gid)).await {
                 Ok(()) => {}
                 Err(refusal @ Rejected::WrongState(_)) => return Err(refusal),

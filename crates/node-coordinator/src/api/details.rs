@@ -72,6 +72,7 @@ impl ScopedApi<'_> {
         if let Some(known) = saved.known.filter(is_in_scope) {
             details::add_details(view, &known, &live);
             view.step_failures.hide(self.scope);
+            view.parent.take_if(|parent| !self.scope.shows_gid(parent));
             if let Some(queued) = &mut view.queued {
                 let saga = crate::model::view::saga_name(&known).unwrap_or_default();
                 self.api.isolation.add_run_ahead(saga, &view.gid, queued).await;

@@ -15,15 +15,15 @@ use handfast_core::{
     plan::{Kind, Planned},
     rules::Verdict,
     transaction::{
-        AckWhen, Command, Decision, Effect, Fate, Index, Input, Known, KnownBranch, Live, Record,
-        Saved, Transaction,
+        AckWhen, Command, Decision, Effect, Fate, Index, Input, Known, KnownBranch, Live,
+        QueuedFor, Record, Saved, Transaction,
     },
     work::Work,
 };
 use handfast_wire::{DryRun, DryStep};
 
 use self::effects::PredictedEffect;
-use super::Api;
+use super::{Api, signals::index_of};
 use crate::{
     execution::ordered,
     model::{Filling, Rejected, check_outcome, command_input, verdict, view},
@@ -60,6 +60,14 @@ impl Api {
         let mut out = Output::new();
         match handling {
             HeldCommandVerdict::AsUsual => {
+                if let (Command::Edit { branch, .. }, Some(known)) = (&command, &before)
+                    && let Some(branch) = index_of(known, branch)
+                    && self.execution.is_behind_other_delivery(gid, known, branch)
+                {
+                    // The real command first takes its call back from the queue.
+                    let queued = Input::Queued { run: known.run, branch, reason: QueuedFor::Order };
+                    Transaction::step(&saved, &mut live, queued, &mut Output::new());
+                }
                 let first = command_input(DRY_RUN_REQUEST, command.clone(), reason, by);
                 Transaction::step(&saved, &mut live, first, &mut out);
             }

@@ -5,6 +5,7 @@
 //! memory, in a spread cluster from the memory of every node. If a node does not answer, the page
 //! says in `unchecked` what may be missing.
 
+mod by_gid;
 pub(super) mod lines;
 pub(super) mod options;
 pub(super) mod page;
@@ -87,7 +88,11 @@ impl Api {
         let mut page = self
             .runs
             .read_unless_store_is_down(move |reader| asked.page(reader, api.runs.scans(), voting))
-            .await?;
+            .await?
+            .ok_or_else(|| {
+                let why = "`after` names a transaction that is forgotten by now: begin again";
+                Rejected::WrongState(why.into())
+            })?;
         page.unchecked.extend(unchecked);
         self.add_live_details(&list, &mut page, away).await?;
         Ok(page)

@@ -47,7 +47,7 @@ impl ScopedApi<'_> {
         if let Some(at_ms) = deadline_ms.filter(|at_ms| until_ms > now_ms.max(*at_ms)) {
             let left = span(at_ms.saturating_sub(now_ms));
             let why = format!("the transaction's deadline aborts it before that, in {left}");
-            return Err(bad(why).cure("Give an earlier time. A deadline cannot be moved."));
+            return Err(bad(why).cure("Give an earlier time, or move the deadline with `:extend`."));
         }
         Ok((Command::Reschedule { branch, until_ms, now_ms }, operator_commands::reason(reason)?))
     }

@@ -392,7 +392,7 @@ fn refusal(output: String, reason: &str) -> Result<String, Problem> {
 }
 
 /// Refuses JSON that exceeds the limit for an output. `field` names it in the error.
-fn bounded(field: &str, json: String) -> Result<String, Problem> {
+pub(super) fn bounded(field: &str, json: String) -> Result<String, Problem> {
     if json.len() <= OUTPUT_BYTES_MAX {
         return Ok(json);
     }

@@ -8,7 +8,7 @@
 use handfast_core::{
     plan::Planned,
     rules::Rules,
-    transaction::{Branch, Command, Index},
+    transaction::{Branch, Command, Index, Known},
     work::Work,
 };
 use handfast_node_base::problem::{Problem, codes};
@@ -19,7 +19,8 @@ use crate::{
     model::{
         Begin, Present, is_wanted, other_values,
         start_deliveries::{
-            StartTerms, has_starts, keep_order_under, saga_of, start_of, written_version,
+            StartTerms, has_starts, keep_order_under, saga_of, start_of, terms_in_try,
+            written_version,
         },
     },
 };
@@ -39,7 +40,26 @@ impl ScopedApi<'_> {
     }
 
     /// Fixes the starts that have no terms yet. It does not look the gid up, so any node can do it.
-    pub async fn fix_new_starts(self, begin: &mut Begin, depth: u32) -> Result<(), Problem> {
+    async fn fix_new_starts(self, begin: &mut Begin, depth: u32) -> Result<(), Problem> {
+        self.fix_starts(begin, depth, None).await
+    }
+
+    /// Fixes the starts of a restarted run as those of a new run, but with the rights and the depth
+    /// that they had in its `earlier` try.
+    pub async fn fix_starts_of_try(
+        self,
+        begin: &mut Begin,
+        earlier: &Known,
+    ) -> Result<(), Problem> {
+        self.fix_starts(begin, 0, Some(earlier)).await
+    }
+
+    async fn fix_starts(
+        self,
+        begin: &mut Begin,
+        depth: u32,
+        earlier: Option<&Known>,
+    ) -> Result<(), Problem> {
         let Some(terms) = &begin.terms else { return Ok(()) };
         let outputs = other_values(&begin.gid, None).collect();
         let locks = Some(&begin.locks.names[..]);
@@ -48,7 +68,11 @@ impl ScopedApi<'_> {
             if start_of(&branch.planned.work).is_some_and(|it| StartTerms::of(it).is_none()) {
                 let rules = terms.rules.iter().find(|(of, _)| *of == at).map(|(_, rules)| rules);
                 let has_outputs = branch.planned.uses.is_empty();
-                let fixed = self.fix_start(&parent, branch, rules, has_outputs, depth).await;
+                let old = earlier.and_then(|earlier| terms_in_try(branch, earlier));
+                let (api, depth) = old.as_ref().map_or((self, depth), |old| {
+                    (ScopedApi { scope: &old.scope, ..self }, old.depth.saturating_sub(1))
+                });
+                let fixed = api.fix_start(&parent, branch, rules, has_outputs, depth).await;
                 fixed.map_err(|problem| problem.branch(&branch.name))?;
             }
         }

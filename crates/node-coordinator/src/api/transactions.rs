@@ -26,6 +26,7 @@ use handfast_wire as wire;
 use super::{
     at_holder::{ForwardedCommand, ShowTransaction},
     details::check_labels,
+    extend::extension_ms,
     leases::caller_abort,
     scoped::ScopedApi,
 };
@@ -71,6 +72,15 @@ pub enum OperatorCommand {
     Rerun(wire::Rerun),
     /// Moves the time until which a branch waits.
     Reschedule(wire::Reschedule),
+    /// As `Resolve`, with all that an operator can say.
+    ResolveWith {
+        /// The branch, its outcome and output, and the operator's reason.
+        wanted: wire::ResolveRequest,
+        /// Also if the branch can still end by itself, or a later branch would lack a value.
+        anyway: bool,
+    },
+    /// Moves the deadline.
+    Extend(wire::Extend),
 }
 
 impl ScopedApi<'_> {
@@ -167,7 +177,10 @@ impl ScopedApi<'_> {
             self.api.await_own_commits(gid).await;
             self.scope.hidden(self.api.show(gid, with_values).await.map_err(|it| self.explain(it)))
         };
-        self.api.role.run_or_forward((), forwarded, here).await
+        match self.api.role.run_or_forward((), forwarded, here).await {
+            Err(refusal) => Box::pin(self.forgotten_try(gid, refusal)).await,
+            shown => shown,
+        }
     }
 
     /// Adds a branch to an open transaction.
@@ -297,19 +310,23 @@ impl ScopedApi<'_> {
         if let Some(ended) = Box::pin(self.abort_leased(gid, &command, by)).await? {
             return Ok(ended);
         }
-        self.check_command(gid, &command).await?;
+        let abort_reason = match &command {
+            OperatorCommand::Abort(why) => Some(why.reason.clone()),
+            OperatorCommand::AbortWith(wanted) => Some(wanted.reason.clone()),
+            _ => None,
+        };
         let given = async {
+            self.check_command(gid, &command).await?;
             let (command, reason) = self.checked_command(gid, command).await?;
-            let is_abort = command.is_abort();
             let wait_ms = self.rules.limits.wait_ms_max;
             let known = self.api.command(gid, command, (&reason, by), wait_ms).await;
-            let known = known.map_err(|rejected| self.explain(rejected))?;
-            if is_abort && known.outcome == wire::Outcome::Committed {
-                return Err(Problem::new(&codes::WRONG_STATE, "it is committed").with(known.into()));
-            }
-            Ok(known)
+            known.map_err(|rejected| self.explain(rejected))
         };
-        self.scope.hidden(given.await)
+        let given = given.await;
+        self.scope.hidden(match abort_reason {
+            Some(reason) => Box::pin(self.finish_abort(gid, given, (reason, by))).await,
+            None => given,
+        })
     }
 
     /// Aborts a transaction under a leased gid that has no record. `None` if the command is
@@ -397,7 +414,16 @@ impl ScopedApi<'_> {
                 (Command::Retry { branch, fresh_key }, operator_commands::reason(reason)?)
             }
             OperatorCommand::Edit(edit) => self.checked_edit(gid, *edit).await?,
-            OperatorCommand::Resolve { wanted, anyway } => checks::resolve(wanted, anyway)?,
+            OperatorCommand::Resolve { wanted, anyway } => {
+                self.checked_resolve(gid, wanted.into(), anyway).await?
+            }
+            OperatorCommand::ResolveWith { wanted, anyway } => {
+                self.checked_resolve(gid, wanted, anyway).await?
+            }
+            OperatorCommand::Extend(wire::Extend { by, reason, outlast_barriers, .. }) => {
+                let command = self.checked_extension(gid, extension_ms(&by)?, outlast_barriers);
+                (command.await?, operator_commands::reason(reason)?)
+            }
             OperatorCommand::Rerun(wire::Rerun { branch, reason }) => {
                 (Command::Rerun { branch }, needed_reason(reason)?)
             }

@@ -8,6 +8,7 @@
 //! Only the log can let a try run, and never memory: other nodes may run the other tries, and only
 //! a stored end of an undo survives a crash.
 
+mod cancel;
 mod restart;
 
 use std::{collections::BTreeMap, time::Duration};

@@ -7,6 +7,7 @@
 //! spread cluster, the node that gets a poll therefore sends a part of it to each node: see
 //! [`shares`].
 
+mod ended_steps;
 mod leases;
 pub(super) mod shares;
 
@@ -92,6 +93,7 @@ impl ScopedApi<'_> {
             orders.lease_ms = lease.as_millis() as u64;
             orders.takes_function_names = api.is_migrated();
             orders.takes_retry_after = true;
+            orders.takes_given_back = !api.runs.has_older_nodes();
             let has_orders = has_news || !orders.calls.is_empty() || !orders.send_again.is_empty();
             if has_orders || Instant::now() >= over_at || rounds.next().is_none() {
                 return Ok(orders);
@@ -206,6 +208,9 @@ impl Api {
         orders.stop.retain(|stop| is_here(&stop.lease));
         orders.send_again.extend(reported.into_iter().filter(|lease| !is_here(lease)));
         orders.send_again.extend(elsewhere.into_iter().map(|result| result.lease));
+        if poll.wants_other_leases {
+            orders.other_leases = workers.other_leases(poll, scope);
+        }
         if poll.take > 0 {
             self.role.ownership().check_for_open_work().await?;
             orders.calls = workers.take(poll, scope, bars_suspects, self.role.time_of_day_ms());

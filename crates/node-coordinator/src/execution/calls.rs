@@ -52,11 +52,16 @@ pub(super) fn call(
     resource: &str,
     mut request: CallRequest,
 ) {
-    if execution.runs.loss().holds(&request.gid, request.run) {
-        return answer_without_call(execution, request, Reply::Broken(loss::HELD.into()));
-    }
-    let Some(resource) = execution.resources.get(resource) else {
-        let why = format!("resource `{resource}` is not configured any more");
+    let is_held = execution.runs.loss().holds(&request.gid, request.run);
+    let Some(resource) = execution.resources.get(resource).filter(|_| !is_held) else {
+        // Without a place, deliveries would arrive in the order in which they are retried.
+        if let Some(key) = request.lane() {
+            execution.reserve_in_order(resource, key, &request.gid, (request.run, request.branch));
+        }
+        let why = match is_held {
+            true => loss::HELD.into(),
+            false => format!("resource `{resource}` is not configured any more"),
+        };
         return answer_without_call(execution, request, Reply::Broken(why));
     };
     execution.choose_queue(resource, partition, &mut request);
@@ -113,10 +118,7 @@ pub(crate) fn withdraw(execution: &Arc<Execution>, gid: &str, known: &Known, bra
     if let Some(workers) = resource.and_then(|it| it.workers.as_ref()) {
         workers.withdraw(&gid.into(), branch, None);
     }
-    if let Some(request) = resource.and_then(|it| execution.withdraw_from_order(it, gid, branch)) {
-        let reply = Reply::Unsent("it waited for an earlier delivery".into());
-        answer_without_call(execution, request, reply);
-    }
+    execution.withdraw_waiting_delivery(gid, known, branch);
     execution.withdraw_throttled(gid, branch);
 }
 
@@ -392,7 +394,16 @@ impl ReplyOnce<'_> {
             (_, Reply::Done(answer)) => Reply::Done(filling.output(branch, answer)),
             (_, reply) => filling.with_least_wait(reply),
         };
-        let input = reply_input(*verb, run, (branch, filling.item()), reply, took_ms);
+        let lack = match (verb, &reply) {
+            (Verb::Do, Reply::Done(output)) => filling.reason_to_pause(branch, output),
+            _ => None,
+        };
+        let input = match (lack, reply) {
+            (Some(detail), Reply::Done(output)) => {
+                Input::AnsweredInPart { run, branch, output, detail, took_ms }
+            }
+            (_, reply) => reply_input(*verb, run, (branch, filling.item()), reply, took_ms),
+        };
         let is_finished = matches!(input, Input::Acked { ack: Ack::Finished, .. });
         self.execution.runs.send(gid, input);
         if let (true, Some(resource), Some(key)) = (is_finished, self.resource, self.request.lane())

@@ -173,9 +173,7 @@ impl Turn<'_> {
             }
             Effect::Check { run, branch, context } => self.check(gid, run, branch, context),
             Effect::KeepPlace { run, branch, resource, key } => {
-                if let Some(resource) = self.execution.resources.get(&resource) {
-                    self.execution.reserve_in_order(resource, &key, &gid, (run, branch));
-                }
+                self.execution.reserve_in_order(&resource, &key, &gid, (run, branch));
             }
             Effect::Send { to, message } => self.execution.tell(to, message),
         }
@@ -398,10 +396,8 @@ impl Turn<'_> {
         let queued_at = key.and_then(|key| {
             let known = self.partition.machine(&gid)?.0.known.as_ref()?;
             let name = &known.branches.get(usize::from(branch))?.resource;
-            let resource = self.execution.resources.get(name)?;
-            self.execution
-                .reserve_in_order(resource, key, &gid, (run, branch))
-                .then(|| Arc::clone(resource))
+            let is_reserved = self.execution.reserve_in_order(name, key, &gid, (run, branch));
+            self.execution.resources.get(name).filter(|_| is_reserved).map(Arc::clone)
         });
         self.checks.start(self.execution, Check { gid, run, branch, filling, queued_at });
     }
@@ -462,11 +458,13 @@ impl Turn<'_> {
     /// deliveries behind it.
     fn settle_queues(&self, gid: &Arc<str>) {
         let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
+        let still_waits = |run, branch, key: &str| {
+            known.is_some_and(|known| known.run == run && ordered::waits(known, branch, key))
+        };
         for resource in self.execution.resources.values() {
-            self.execution.settle_order(resource, gid, |run, branch, key| {
-                known.is_some_and(|known| known.run == run && ordered::waits(known, branch, key))
-            });
+            self.execution.settle_order(resource, gid, still_waits);
         }
+        self.execution.settle_unconfigured_order(gid, still_waits);
     }
 }
 

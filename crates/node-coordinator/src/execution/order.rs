@@ -9,7 +9,8 @@ use std::sync::Arc;
 use handfast_core::{
     id::RunId,
     machine::Queued,
-    transaction::{Index, QueuedFor},
+    transaction::{Index, Known, QueuedFor},
+    vote::Reply,
 };
 use handfast_log::Position;
 
@@ -65,9 +66,7 @@ impl Execution {
         places.sort_unstable_by_key(|(position, _, run, place)| (*position, *run, place.branch));
         for (_, gid, run, place) in places {
             // This reverses `Known::lane`. The name of a resource has no space.
-            if let Some((name, key)) = place.key.split_once(' ')
-                && let Some(resource) = self.resources.get(name)
-            {
+            if let Some((resource, key)) = place.key.split_once(' ') {
                 self.reserve_in_order(resource, key, &gid, (run, place.branch));
             }
         }
@@ -84,19 +83,46 @@ impl Execution {
     /// none, because its store has got the position with the record.
     pub(super) fn reserve_in_order(
         &self,
-        resource: &Resource,
+        resource: &str,
         key: &str,
         gid: &Arc<str>,
         delivery: (RunId, Index),
     ) -> bool {
-        self.lanes
-            .is_none()
-            .then(|| self.queues(resource).ordered.reserve(key, gid, delivery))
-            .is_some()
+        if self.lanes.is_some() {
+            return false;
+        }
+        match self.by_resource.get(resource) {
+            Some(queues) => queues.ordered.reserve(key, gid, delivery),
+            None => {
+                let mut unconfigured = self.unconfigured_order.lock();
+                unconfigured.entry(resource.into()).or_default().reserve(key, gid, delivery);
+            }
+        }
+        true
+    }
+
+    /// Ends the call of a delivery that only waits for its turn, so that an operator can edit it.
+    /// It keeps its position.
+    pub(crate) fn withdraw_waiting_delivery(self: &Arc<Self>, gid: &str, known: &Known, at: Index) {
+        let resource = self.resources.get(&known.branches[usize::from(at)].resource);
+        if let Some(request) = resource.and_then(|it| self.withdraw_from_order(it, gid, at)) {
+            let reply = Reply::Unsent("it waited for an earlier delivery".into());
+            calls::answer_without_call(self, request, reply);
+        }
+    }
+
+    /// Whether a delivery waits for an earlier one with its key.
+    pub(crate) fn is_behind_other_delivery(&self, gid: &str, known: &Known, at: Index) -> bool {
+        let places = known.queued().unwrap_or_default();
+        let place = places.iter().find(|place| place.branch == at);
+        place.and_then(|place| place.key.split_once(' ')).is_some_and(|(name, key)| {
+            let resource = self.resources.get(name);
+            resource.and_then(|it| self.delivered_before(it, key, gid, (known.run, at))).is_some()
+        })
     }
 
     /// Takes back the request of a delivery that waits for its turn. It keeps its position.
-    pub(super) fn withdraw_from_order(
+    fn withdraw_from_order(
         &self,
         resource: &Resource,
         gid: &str,
@@ -135,6 +161,17 @@ impl Execution {
     ) {
         for next in self.queues(resource).ordered.settle(gid, still_waits) {
             self.release(resource, next);
+        }
+    }
+
+    /// The same at the resources that are not configured, where no delivery can be called.
+    pub(super) fn settle_unconfigured_order(
+        &self,
+        gid: &str,
+        still_waits: impl Fn(RunId, Index, &str) -> bool,
+    ) {
+        for queues in self.unconfigured_order.lock().values() {
+            queues.settle(gid, &still_waits);
         }
     }
 

@@ -76,11 +76,19 @@ impl Execution {
                 self.isolation.admission().queued(&view.gid).and_then(|queued| queued.waits_for),
             );
         }
-        self.add_deadline(view, run, live);
+        self.add_deadline(view, run, known.and_then(|known| known.deadline_ms()), live);
     }
 
-    fn add_deadline(&self, view: &mut wire::TransactionView, run: RunId, live: &Live) {
-        let deadline = self.runs.table().due_ms(run, Timer::Deadline(run));
+    fn add_deadline(
+        &self,
+        view: &mut wire::TransactionView,
+        run: RunId,
+        recorded_ms: Option<u64>,
+        live: &Live,
+    ) {
+        // A timer's time differs by a millisecond from one look to the next.
+        let timer_ms = self.runs.table().due_ms(run, Timer::Deadline(run));
+        let deadline = timer_ms.map(|at_ms| recorded_ms.unwrap_or(at_ms));
         match &mut view.asking {
             Some(asking) => asking.next_attempt_at_ms = deadline,
             None if live.voting.is_some() => {

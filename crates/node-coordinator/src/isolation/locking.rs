@@ -160,7 +160,7 @@ impl Isolation {
 
     /// After a start: releases the locks of transactions that are not open. If a transaction has no
     /// record, none of its work can have happened. But if the log has lost its end, the records may
-    /// be gone, so those locks stay.
+    /// be gone, so those locks stay, unless the log has the transaction's end.
     pub(crate) fn release_ended<'a>(
         self: &Arc<Self>,
         partition: &mut Partition<Transaction>,
@@ -173,11 +173,12 @@ impl Isolation {
             if open.contains(gid) {
                 return true;
             }
-            if self.runs.loss().is_before(RunId { epoch, number: 0 }) {
+            let known = partition.look(gid).ok().flatten().and_then(|(saved, _)| saved.known);
+            let has_ended = known.as_ref().is_some_and(|known| known.finished);
+            if !has_ended && self.runs.loss().is_before(RunId { epoch, number: 0 }) {
                 report_lost(gid, &locks.held_by(gid).join(", "));
                 return true;
             }
-            let known = partition.look(gid).ok().flatten().and_then(|(saved, _)| saved.known);
             known.is_some_and(|known| self.keeps_locks(gid, &known, Origin::Elsewhere))
         });
     }

@@ -34,6 +34,7 @@ use super::{
     items,
     marked_calls::is_function_of,
     messages,
+    output_users::{Certainty, first_lack},
     replies::missing_output,
     trace_id::traceparent,
 };
@@ -350,6 +351,21 @@ impl Filling {
         }
         let name = self.names.get(usize::from(branch)).map_or("", String::as_str);
         Proof(template::shorten(&answer.0, name, &self.plan))
+    }
+
+    /// Why a step that can pause should do so, although it is done with this shortened output.
+    pub(crate) fn reason_to_pause(&self, branch: Index, output: &Proof) -> Option<String> {
+        let may_pause = self.plan.terms.pausing_steps.contains(&branch) && self.item.is_none();
+        if !may_pause || !output.is_partial() {
+            return None;
+        }
+        let mut outputs = self.outputs.clone();
+        outputs.push((self.names.get(usize::from(branch))?.clone(), output.clone()));
+        let lack = first_lack(&self.plan, &self.names, branch, &outputs, Certainty::Certain)?;
+        Some(format!(
+            "it is done, but its output is longer than {OUTPUT_BYTES_MAX} bytes, and {lack}; let it \
+             return less and retry it, or resolve it as done with a shorter `--output`"
+        ))
     }
 
     /// Adds to a refusal which service was asked, and by which call, whether the caller's local

@@ -146,8 +146,14 @@ pub fn has_taken_signal(run: &wire::TransactionView) -> bool {
 
 /// Whether a step may have been done that nothing undoes.
 pub fn has_step_without_undo(run: &wire::TransactionView) -> bool {
+    steps_without_undo(run).next().is_some()
+}
+
+/// The names of the steps that may have been done, and that nothing undoes.
+pub(crate) fn steps_without_undo(run: &wire::TransactionView) -> impl Iterator<Item = &str> {
     let has_undo = |branch: &BranchView| branch.calls.iter().any(|call| call.verb == "undo");
-    run.branches.iter().any(|branch| may_have_done_step(branch) && !has_undo(branch))
+    let steps = run.branches.iter().filter(move |it| may_have_done_step(it) && !has_undo(it));
+    steps.map(|step| step.name.as_str())
 }
 
 fn may_have_done_step(branch: &BranchView) -> bool {

@@ -12,9 +12,9 @@ use std::{
 };
 
 use handfast_core::{
-    plan::{Call, Calls, Planned, Terms},
+    plan::{Call, Planned, Terms},
     rules::Rules,
-    transaction::Known,
+    transaction::{Branch, Known},
     vote::Proof,
     work::Work,
 };
@@ -219,23 +219,12 @@ pub(crate) fn keep_terms(work: &mut Work, earlier: &Work) {
     }
 }
 
-/// Gives the starts of a restarted run the terms that they had in its earlier try.
-pub fn keep_terms_of_try(begin: &mut Begin, earlier: &Known) {
-    let Some(plan) = &earlier.plan else { return };
-    for (old, planned) in earlier.branches.iter().zip(&plan.branches) {
-        if let Some(new) = begin.branches.iter_mut().find(|new| new.name == old.name) {
-            keep_terms(&mut new.planned.work, &planned.work);
-        }
-    }
-}
-
-/// An edit of a kept outbox row must not let the later rows of its gid pass it.
-pub(super) fn keep_order_of_row(work: &mut Work, earlier: &Calls) {
-    if let Work::Calls(calls) = work
-        && earlier.act.method == OUTBOX
-    {
-        calls.order_key.clone_from(&earlier.order_key);
-    }
+/// The terms that a start of a restarted run had in its earlier try, if that named the same saga.
+pub(crate) fn terms_in_try(branch: &Branch, earlier: &Known) -> Option<StartTerms> {
+    let at = earlier.branches.iter().position(|old| old.name == branch.name)?;
+    let old = start_of(&earlier.plan.as_ref()?.branches.get(at)?.work)?;
+    StartTerms::of(old)
+        .filter(|_| start_of(&branch.planned.work).is_some_and(|new| new.path == old.path))
 }
 
 /// No view shows the marked route, so an edit that starts the same saga keeps it.

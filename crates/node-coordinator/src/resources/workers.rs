@@ -60,13 +60,15 @@ pub(crate) struct Returned {
     pub(crate) reply: Reply,
     /// Whether a refusal may have left an effect.
     pub(crate) needs_undo: bool,
+    /// Whether the function has failed because its worker stops.
+    pub(crate) is_given_back: bool,
     pub(crate) origin: AttemptOrigin,
 }
 
 impl Returned {
     /// A result for which no function has run.
     pub(crate) fn by_node(reply: Reply) -> Self {
-        Self { reply, needs_undo: false, origin: AttemptOrigin::default() }
+        Self { reply, needs_undo: false, is_given_back: false, origin: AttemptOrigin::default() }
     }
 }
 
@@ -285,7 +287,8 @@ impl Workers {
                 context.scope.has_name(&it.0.gid) && !context.foreign.contains(text)
             })?;
             let is_taken_over = (context.is_taken_over)(&lease.gid, run);
-            Some((lease, LeaseHolder { worker: &worker, is_taken_over, was_silent }))
+            let is_stopping = poll.stopping;
+            Some((lease, LeaseHolder { worker: &worker, is_taken_over, was_silent, is_stopping }))
         };
         let results = results.into_iter().filter_map(|it| {
             Some((claimed(&it.lease)?, it.may_be_late(was_silent), it.returned(&worker)))

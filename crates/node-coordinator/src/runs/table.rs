@@ -118,7 +118,7 @@ impl From<Timer> for TimerKind {
             Timer::Votes(_) => Self::Votes,
             Timer::Retry(_, branch) => Self::Retry(branch),
             Timer::Lead(_) => Self::Lead,
-            Timer::Deadline(_) => Self::Deadline,
+            Timer::Deadline(_) | Timer::ExtendedDeadline(..) => Self::Deadline,
             Timer::Due(_, branch, _) => Self::Due(branch),
         }
     }

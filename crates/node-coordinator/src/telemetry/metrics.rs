@@ -281,6 +281,7 @@ impl Metrics {
         ((open, stuck), mixed, waiting): ((u64, u64), u64, [(&str, u64); 3]),
         messages: (u64, u64),
         resources: &[wire::Resource],
+        ms_left_by_saga: impl Iterator<Item = (String, u64)>,
     ) -> String {
         let mut text = self.own_text();
         let _ = encode_registry(&mut text, others);
@@ -293,6 +294,15 @@ impl Metrics {
         gauge(&mut text, "transactions_waiting", "Transactions that only wait, and for what");
         for (kind, count) in waiting {
             let _ = writeln!(text, "handfast_transactions_waiting{{for=\"{kind}\"}} {count}");
+        }
+        gauge(
+            &mut text,
+            "saga_stuck_deadline_milliseconds",
+            "Time until a deadline aborts the first run that waits for an operator",
+        );
+        for (saga, ms) in ms_left_by_saga {
+            let _ =
+                writeln!(text, "handfast_saga_stuck_deadline_milliseconds{{saga=\"{saga}\"}} {ms}");
         }
         let gauges: [Gauge; 6] = [
             ("resource_up", "Whether it answered last time", |one| {

@@ -16,6 +16,7 @@ mod waiting;
 
 use std::{
     collections::{BTreeMap, HashMap},
+    num::NonZeroU64,
     ops::Bound,
     sync::{
         Arc,
@@ -71,6 +72,8 @@ struct TroubledRun {
     /// When the run got this entry, in ms since 1970. For a run from before this process, when it
     /// last changed.
     since_ms: u64,
+    /// If the run waits for an operator: when its deadline aborts it, in ms since 1970.
+    stuck_until_ms: Option<NonZeroU64>,
     signature: Arc<FailureSignature>,
 }
 
@@ -151,7 +154,10 @@ impl Troubles {
         let paused_before = before.as_ref().map_or(0, |entry| entry.signature.paused_steps);
         let newly_paused = signature.paused_steps & !paused_before;
         let since_ms = before.map_or_else(|| self.clock.now_ms(), |entry| entry.since_ms);
-        table.entries.insert(Arc::clone(gid), TroubledRun { run: known.run, since_ms, signature });
+        let stuck_until_ms =
+            known.deadline_ms().filter(|_| known.is_stuck()).and_then(NonZeroU64::new);
+        let entry = TroubledRun { run: known.run, since_ms, stuck_until_ms, signature };
+        table.entries.insert(Arc::clone(gid), entry);
         drop(table);
         for at in branches(known).filter(|at| newly_paused & (1 << *at) != 0) {
             stuck_log::warn_of_pause(gid, known, at);

@@ -55,6 +55,12 @@ struct RestartResult {
     left_out: Option<String>,
 }
 
+impl RestartResult {
+    fn left_out(objection: Objection) -> Self {
+        Self { left_out: Some(objection.word().into()), ..Self::default() }
+    }
+}
+
 /// Lets the owner store that a saga has had a restart, and see to it that the next try begins.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MarkRestarted {
@@ -94,10 +100,26 @@ impl Definitions {
             by: by.into(),
             scope: self.scope.clone(),
             dry_run,
-            is_bulk: false,
+            is_bulk: wanted.only_without_cautions,
             again: true,
         };
-        Ok(Box::pin(command.send(self)).await?.restarted)
+        let RestartResult { restarted, left_out } = Box::pin(command.send(self)).await?;
+        let Some(word) = left_out else { return Ok(restarted) };
+        let detail = format!("`{gid}` has the caution `{word}`, so it is not restarted");
+        Err(Problem::new(&codes::WRONG_STATE, detail)
+            .cure("Look at the run, and restart it alone."))
+    }
+
+    /// Whether the run's definition declares that these steps without an undo need none.
+    async fn have_nothing_to_undo(&self, run: &Known, steps: &[String]) -> Result<bool, Problem> {
+        let (saga, version) = saga_of(run)?;
+        self.refresh().await?;
+        let Some(stored) = self.sagas.version(saga, Some(version)) else { return Ok(false) };
+        let is_easy = |name: &String| {
+            let mut branches = stored.saga.definition.branches.iter();
+            branches.any(|it| it.name == *name && it.compensation == Some(wire::Compensation::Easy))
+        };
+        Ok(steps.iter().all(is_easy))
     }
 
     /// Returns when every later start of this saga looks for restarts, on all nodes.
@@ -155,11 +177,14 @@ impl RestartRun {
         if let Some(next) = check.known.next_try() {
             let saga = saga_of(&check.known)?.0;
             let is_due = definitions.is_try_due(&self.gid, next).await?;
+            if is_due && self.is_bulk && check.objections.contains(&Objection::BeforeRestore) {
+                return Ok(RestartResult::left_out(Objection::BeforeRestore));
+            }
             if is_due && !self.dry_run {
                 definitions.mark_restarted(saga, &self.gid).await?;
                 // The machine's response shows that the record is durable, which a look does not.
                 let reason = (&*self.reason, &*self.by);
-                let known = transactions.record_restart(&self.gid, next, reason).await?;
+                let known = transactions.record_restart(&self.gid, next, false, reason).await?;
                 Box::pin(definitions.complete_restart(&self.gid, &known)).await?;
             }
             let mut restarted = self.response(saga, next);
@@ -167,10 +192,14 @@ impl RestartRun {
             return Ok(RestartResult { restarted, left_out: None });
         }
         check.objections.retain(|it| !self.again || *it != Objection::RestartedBefore);
+        if check.objections.contains(&Objection::StepWithoutUndo)
+            && definitions.have_nothing_to_undo(&check.known, &check.steps_without_undo).await?
+        {
+            check.objections.retain(|it| *it != Objection::StepWithoutUndo);
+        }
         if let Some(gravest) = check.objections.first() {
             if self.is_bulk {
-                let left_out = Some(gravest.word().into());
-                return Ok(RestartResult { left_out, ..RestartResult::default() });
+                return Ok(RestartResult::left_out(*gravest));
             }
             gravest.check(&self.gid)?;
         }
@@ -184,7 +213,7 @@ impl RestartRun {
         definitions: &Definitions,
         check: RestartCheck,
     ) -> Result<wire::Restarted, Problem> {
-        let RestartCheck { known, mut objections, refusal, cancelled, next_gid } = check;
+        let RestartCheck { known, mut objections, refusal, cancelled, next_gid, .. } = check;
         refusal.map_or(Ok(()), Err)?;
         self.scope.check_name("gid", &next_gid)?;
         let coordinator = definitions.transactions.coordinator();
@@ -202,7 +231,8 @@ impl RestartRun {
             definitions.mark_restarted(saga, &self.gid).await?;
             let transactions = definitions.transactions.api_within(&self.scope);
             let reason = (&*self.reason, &*self.by);
-            let stored = transactions.record_restart(&self.gid, &wanted, reason).await?;
+            let stored =
+                transactions.record_restart(&self.gid, &wanted, self.is_bulk, reason).await?;
             stop_point::reach("restart_recorded");
             // Another command may have been first, and then its version counts.
             let next = stored.next_try().unwrap_or(&wanted);

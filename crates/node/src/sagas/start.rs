@@ -20,13 +20,13 @@ mod with_commit;
 
 use std::sync::Arc;
 
-use handfast_core::transaction::Known;
+use handfast_core::{id::check_name, transaction::Known};
 use handfast_node_base::{
     platform::{
         context::{Permit, Unlimited},
         scope::Scope,
     },
-    problem::Problem,
+    problem::{Problem, codes},
 };
 use handfast_node_coordinator::{Begin, checks::Trace, start_deliveries::StartTerms};
 use handfast_wire as wire;
@@ -51,6 +51,8 @@ pub struct Start {
     pub scope: Scope,
     /// The prefix of the route whose responses the caller's SDK marks. By default there is none.
     pub marked_route: Option<String>,
+    /// The gid of the transaction whose step asks for the start. By default there is none.
+    pub parent: Option<String>,
 }
 
 /// Who asks for a start. That is no part of the fingerprint, so a repeat finds the run whoever
@@ -84,6 +86,7 @@ impl Start {
             trace: Trace::default(),
             scope: Scope::ALL,
             marked_route: None,
+            parent: None,
         }
     }
 }
@@ -117,6 +120,10 @@ impl Definitions {
             let request = std::mem::take(&mut start.request);
             definitions.scope.check_saga("name", &start.saga)?;
             request.gid.iter().try_for_each(|gid| definitions.scope.check_name("gid", gid))?;
+            if let Some(Err(why)) = start.parent.as_deref().map(check_name) {
+                let detail = format!("the gid of the run's parent: {why}");
+                return Err(Problem::new(&codes::BAD_NAME, detail));
+            }
             definitions.refresh().await?;
             StartAtHolder::new(definitions, &start, permit).run_or_newest_try(request).await
         };

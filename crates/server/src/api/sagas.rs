@@ -129,6 +129,15 @@ fn marked_route(headers: &HeaderMap) -> Option<String> {
     headers.get(MARKED_ROUTE).map(|prefix| String::from_utf8_lossy(prefix.as_bytes()).into_owned())
 }
 
+/// The transaction whose step sends a start: through an SDK, or as a call of the node to itself.
+fn parent(headers: &HeaderMap) -> Option<String> {
+    use handfast_core::id::check_name;
+
+    let text = |name| Some(String::from_utf8_lossy(headers.get(name)?.as_bytes()).into_owned());
+    let of_call = || text("handfast-transaction").filter(|gid| check_name(gid).is_ok());
+    text(wire::header::PARENT).or_else(of_call)
+}
+
 /// Selects a dry run.
 #[derive(Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
@@ -285,6 +294,9 @@ async fn compare(
         ("name" = String, Path, description = "The saga's name."),
         ("Handfast-Marked-Route" = Option<String>, Header, description = "The prefix of a saga in \
             code. In this run, only marked responses are results there."),
+        ("Handfast-Parent" = Option<String>, Header, nullable = false, description = "The gid of \
+            the transaction whose step sends this request. A bulk restart leaves the run to that \
+            parent. If it is absent, `Handfast-Transaction` counts, which every call has."),
     ),
     request_body = Option<wire::RunRequest>,
     responses(
@@ -306,11 +318,13 @@ async fn run(
 ) -> Result<Response, Problem> {
     let trace = Trace::of(request.headers());
     let marked_route = marked_route(request.headers());
+    let parent = parent(request.headers());
     let wanted: wire::RunRequest = body::json_or_empty(request).await?;
     let gid = wanted.gid.clone();
     let mut start = Start::new(name, wanted);
     start.trace = trace;
     start.scope = scope;
     start.marked_route = marked_route;
+    start.parent = parent;
     Ok(begun(sagas.start(start, permit).await, gid))
 }

@@ -51,6 +51,7 @@ const VERBS: &[(&str, Role)] = &[
     ("resolve", Operate),
     ("rerun", Operate),
     ("reschedule", Operate),
+    ("extend", Operate),
     ("restart", Operate),
 ];
 
@@ -65,6 +66,7 @@ pub(crate) fn routes() -> Routes<Api> {
         .scoped(POST, "/v1/transactions:edit", Operate, bulk::edit)
         .scoped(POST, "/v1/transactions:resolve", Operate, bulk::resolve)
         .scoped(POST, "/v1/transactions:rerun", Operate, bulk::rerun)
+        .scoped(POST, "/v1/transactions:extend", Operate, bulk::extend)
         .scoped(POST, "/v1/transactions:restart", Operate, restart::restart_many)
 }
 
@@ -100,12 +102,14 @@ where
         waits::reply,
         waits::cancel,
         waits::reschedule,
+        waits::extend,
         bulk::commit,
         bulk::abort,
         bulk::retry,
         bulk::edit,
         bulk::resolve,
         bulk::rerun,
+        bulk::extend,
         restart::restart,
         restart::restart_many,
     ),
@@ -321,7 +325,7 @@ async fn tell(
     if !VERBS.iter().any(|(known, _)| *known == verb) {
         let detail = "a transaction accepts `:commit`, `:abort`, `:signal`, `:reply`, \
                       `:cancel`, `:retry`, `:edit`, `:resolve`, `:rerun`, `:reschedule`, \
-                      `:restart` or `:open`";
+                      `:extend`, `:restart` or `:open`";
         return Err(Problem::new(&codes::NO_SUCH_ROUTE, detail));
     }
     let (dry_run, anyway) = (how.is_dry(None)?, how.is_anyway(verb)?);
@@ -348,6 +352,7 @@ async fn tell(
         "edit" => edit(to, request).await,
         "rerun" => rerun(to, request).await,
         "reschedule" => waits::reschedule(to, request).await,
+        "extend" => waits::extend(to, request).await,
         "restart" => Box::pin(restart::restart(api.sagas().within(&scope), to, request)).await,
         _ => resolve(to, request).await,
     }
@@ -461,16 +466,17 @@ async fn edit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
 /// Declares how a branch ended, as an operator saw it at the participant.
 ///
 /// `committed`: a step is done, or a delivery has arrived. `aborted`: a step is not done or is
-/// undone, or a delivery will not be made.
+/// undone, or a delivery will not be made. If a later branch uses the output of a step that is
+/// declared done, the request needs `output`.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions/{gid}:resolve", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), How),
-    request_body = wire::Resolve,
+    request_body = wire::ResolveRequest,
     responses((status = 200, description = "The result is recorded.", body = wire::TransactionView))
 ))]
 async fn resolve(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let (wanted, anyway) = (body::json(body).await?, to.anyway);
-    to.give(OperatorCommand::Resolve { wanted, anyway }, as_known).await
+    to.give(OperatorCommand::ResolveWith { wanted, anyway }, as_known).await
 }
 
 /// Repeats the work of committed branches that their databases have lost.

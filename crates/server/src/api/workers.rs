@@ -5,7 +5,9 @@ use axum::{
     extract::{FromRef, Request, State},
     http::Method,
 };
-use handfast_node::coordinator::workers::{WorkerList, WorkerOrders, WorkerPoll};
+use handfast_node::coordinator::workers::{
+    EndedSteps, EndedStepsQuery, WorkerList, WorkerOrders, WorkerPoll,
+};
 
 use crate::{
     api::{Api, Part},
@@ -25,7 +27,12 @@ use crate::{
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
-    of_worker().scoped(Method::GET, "/v1/workers", Read, list)
+    of_worker().scoped(Method::GET, "/v1/workers", Read, list).scoped(
+        Method::POST,
+        "/v1/workers/{resource}/ended-steps",
+        Write,
+        ended_steps,
+    )
 }
 
 /// The one that workers use. It has the capacity of peers, because callers who wait for their sagas
@@ -42,7 +49,7 @@ where
 /// The part of the OpenAPI document for this feature.
 #[cfg(feature = "openapi")]
 #[derive(utoipa::OpenApi)]
-#[openapi(paths(list, poll))]
+#[openapi(paths(list, poll, ended_steps))]
 pub(crate) struct Document;
 
 /// Lists the workers, and the calls that wait for them.
@@ -80,4 +87,23 @@ async fn poll(
     };
     let poll: WorkerPoll = body::json(request).await?;
     Ok(Json(api.transactions().api_within(&scope).poll(resource, poll, &place).await?))
+}
+
+/// Tells a worker which rows of its barrier belong to runs that have ended. Nothing changes.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/workers/{resource}/ended-steps", operation_id = "find_ended_steps",
+    tag = "workers",
+    params(("resource" = String, Path, description = "A resource of workers, such as `workers`.")),
+    request_body = EndedStepsQuery,
+    responses((status = 200, description = "The rows that it may delete.", body = EndedSteps))
+))]
+async fn ended_steps(
+    State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
+    PathParam(resource): PathParam,
+    _: NoQuery,
+    request: Request,
+) -> Result<Json<EndedSteps>, Problem> {
+    let query = body::json(request).await?;
+    Ok(Json(api.transactions().api_within(&scope).ended_steps(&resource, query).await?))
 }

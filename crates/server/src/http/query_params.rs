@@ -87,8 +87,8 @@ pub(crate) struct NoParameters {}
 pub(crate) struct How {
     /// Only return what would happen; nothing changes.
     dry_run: Option<bool>,
-    /// Only for `:resolve`: declare the branch even if it can still end by itself. It is then told
-    /// to end as declared.
+    /// Only for `:resolve`: declare the branch even if it can still end by itself, or if a later
+    /// branch would lack its output. It is then told to end as declared.
     anyway: Option<bool>,
     /// Only for `:retry` of one branch: send the call under a new idempotency key, for a service
     /// that repeats an old error. What was done under the old key may be done again.

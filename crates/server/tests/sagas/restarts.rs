@@ -1,6 +1,8 @@
 //! Restarts of aborted runs: at most one try commits, and callers hear of the newest.
 
+mod causes;
 mod objections;
+mod repairs;
 
 use serde_json::{Value as Json, json};
 

@@ -36,6 +36,7 @@ fn body(line: &str, lease: &str) -> Option<Json> {
         | "transactions:retry"
         | "transactions:restart"
         | "transactions:rerun" => json!({ "filter": filter, "reason": reason }),
+        "transactions:extend" => json!({ "filter": filter, "by": "1h", "reason": reason }),
         "transactions:edit" => {
             json!({ "filter": filter, "branch": step("shop"), "reason": reason })
         }
@@ -45,6 +46,7 @@ fn body(line: &str, lease: &str) -> Option<Json> {
         "cuts" | "session-leases" => json!({ "resources": ["bank"] }),
         "session-leases:report" => json!({ "gid_prefix": THEIRS, "secret": "s", "decided": {} }),
         "workers/{resource}:poll" => json!({ "worker": "w" }),
+        "workers/{resource}/ended-steps" => json!({ "sagas": [], "ended_for_ms": 0, "rows": [] }),
         "sagas/{name}" | "sagas/{name}:compare" => {
             json!({ "name": THEIRS, "version": 1, "branches": [step("bank-api")] })
         }

@@ -45,7 +45,7 @@ pub struct TransactionPage {
 }
 
 impl From<TransactionList> for TransactionPage {
-    fn from(TransactionList { transactions, next, unchecked }: TransactionList) -> Self {
+    fn from(TransactionList { transactions, next, unchecked, .. }: TransactionList) -> Self {
         Self { transactions: transactions.into_iter().map(Into::into).collect(), next, unchecked }
     }
 }
@@ -77,7 +77,7 @@ pub struct ListFilter {
 
 convert!(ListFilter <=> TransactionFilter {
     state, resource, saga, prefix, error, waiting, limit, after
-} and { label, since_ms, until_ms });
+} and { label, since_ms, until_ms, order });
 
 /// The first form of [`BulkRequest`], which explains the fields and has more.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

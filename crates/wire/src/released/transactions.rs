@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{
-    AbortReason, AckWhen, Ask, Asking, Branch, BranchView, Decide, Outcome, ResultSet, State,
-    TimelineEntry, TransactionIsolation, TransactionRequest, TransactionView, Wait, Waiting,
-    not_null,
+    AbortReason, AckWhen, Ask, Asking, Branch, BranchView, Decide, Outcome, ResolveRequest,
+    ResultSet, State, TimelineEntry, TransactionIsolation, TransactionRequest, TransactionView,
+    Wait, Waiting, not_null,
 };
 
 /// The first form of [`TransactionRequest`], which explains the fields and has more.
@@ -114,4 +114,16 @@ convert!(Transaction <=> TransactionView {
     gid, outcome, state, saga, decide, stuck, waiting, past_no_return, reason, decided_at_ms,
     deadline_at_ms, asking, locks, input, trace_id, joinable, join, sessions, branches, results,
     timeline
-} and { labels, step_failures, restart_of, restarted_as, queued });
+} and { labels, step_failures, restart_of, restarted_as, queued, parent });
+
+/// The first form of [`ResolveRequest`], which explains the fields and has more.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Resolve {
+    pub branch: String,
+    pub outcome: Outcome,
+    pub reason: String,
+}
+
+convert!(Resolve <=> ResolveRequest { branch, outcome, reason } and { output });

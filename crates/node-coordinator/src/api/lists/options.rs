@@ -21,6 +21,8 @@ pub(crate) struct ListOptions {
     pub(crate) has_steps: bool,
     /// Whether it lists only transactions that are aborting or aborted.
     pub(crate) only_aborted: bool,
+    /// Whether the log's lines are in the order of their gids, unless a cursor says otherwise.
+    pub(crate) is_by_gid: bool,
 }
 
 impl ListOptions {
@@ -48,7 +50,9 @@ impl ListOptions {
                 bad_query(format!("`label`: {why}")).cure("Write it as in `customer=ann`.")
             })?);
         }
-        Ok(Self { selection: LogSelection { words, since_ms, until_ms }, ..Self::default() })
+        let selection = LogSelection { words, since_ms, until_ms };
+        let is_by_gid = wanted.order == Some(wire::ListOrder::Gid);
+        Ok(Self { selection, is_by_gid, ..Self::default() })
     }
 
     /// Whether a line fits these options. This is for lines that the log has not filtered.

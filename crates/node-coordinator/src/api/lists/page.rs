@@ -3,7 +3,7 @@
 //! page.
 //!
 //! Transactions that only memory knows come first, the last begun at the top. Those in the log
-//! follow, the last changed at the top.
+//! follow, the last changed at the top, or [by their gids](super::by_gid).
 //!
 //! In a spread cluster each node numbers its runs under its own epoch, so run ids are in the order
 //! of time only within one epoch. The epochs are therefore merged by time, and a cursor has the
@@ -16,12 +16,13 @@ use handfast_core::{
     labels,
     transaction::{Known, Transaction, Voting},
 };
-use handfast_log::{ListQuery, LogError, LogReader, Page, Position};
+use handfast_log::{Line, ListQuery, LogError, LogReader, Page, Position};
 use handfast_node_base::platform::{list_scans::Scans, partition_host::Partition, scope::Scope};
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    by_gid::{GidCursor, LinesAndCursor},
     lines::{SAGA, is_in_scope, page_of, recorded_line, saga_in, saga_of, voting_line},
     options::ListOptions,
 };
@@ -86,10 +87,15 @@ enum Cursor {
     Runs(Vec<RunId>),
     /// The page ended at this position of the log.
     Position(Position),
+    /// The page ended in the log, which is read in the order of gids.
+    Gid(GidCursor),
 }
 
 impl Cursor {
     fn parse(text: &str) -> Option<Self> {
+        if let Some(cursor) = GidCursor::parse(text) {
+            return Some(Self::Gid(cursor));
+        }
         match text.contains('.') {
             true => text.split('-').map(parse_run).collect::<Option<_>>().map(Self::Runs),
             false => text.parse().ok().map(Self::Position),
@@ -108,7 +114,7 @@ impl List {
         let log = log_query(&filter)?.map(|query| ListQuery {
             before: match after {
                 Some(Cursor::Position(position)) => Some(position),
-                Some(Cursor::Runs(_)) | None => None,
+                Some(Cursor::Runs(_) | Cursor::Gid(_)) | None => None,
             },
             ..query
         });
@@ -149,6 +155,43 @@ impl List {
         Self { scope: scope.clone(), ..self }
     }
 
+    /// The filter's saga, if it names a version.
+    fn version(&self) -> Option<&str> {
+        self.filter.saga.as_deref().filter(|saga| saga.contains('@'))
+    }
+
+    /// The checks of a line that the log cannot make. It finds `order@31` for `order@3`, too.
+    fn is_wanted(&self, line: &Line) -> bool {
+        self.version().is_none_or(|version| saga_in(line) == Some(version))
+            && is_in_scope(line, &self.scope)
+    }
+
+    /// Where the log is read in the order of gids, if it is.
+    fn gid_cursor(&self) -> Option<GidCursor> {
+        match &self.after {
+            Some(Cursor::Gid(cursor)) => Some(cursor.clone()),
+            Some(Cursor::Position(_)) => None,
+            Some(Cursor::Runs(_)) | None => self.options.is_by_gid.then(GidCursor::default),
+        }
+    }
+
+    /// The log's lines in the order that is asked for, and the next cursor; `None` if this page's
+    /// cursor is lost.
+    fn read_log(
+        &self,
+        reader: &dyn LogReader,
+        scans: &Scans,
+        query: ListQuery,
+    ) -> Result<Option<LinesAndCursor<String>>, LogError> {
+        let Some(cursor) = self.gid_cursor() else {
+            let Page { lines, next } = self.read_log_page(reader, scans, query)?;
+            return Ok(Some((lines, next.map(|position| position.to_string()))));
+        };
+        let filters = (&query, &self.options.selection);
+        let read = cursor.read((reader, scans), filters, &self.scope, |it| self.is_wanted(it))?;
+        Ok(read.map(|(lines, next)| (lines, next.map(|cursor| cursor.to_string()))))
+    }
+
     /// A page of the log's lines that are in scope. It is short if many others come first.
     fn read_log_page(
         &self,
@@ -156,9 +199,7 @@ impl List {
         scans: &Scans,
         mut query: ListQuery,
     ) -> Result<Page, LogError> {
-        // The log finds `order@31` for `order@3`, too.
-        let version = self.filter.saga.as_deref().filter(|saga| saga.contains('@'));
-        if self.scope.is_all() && version.is_none() {
+        if self.scope.is_all() && self.version().is_none() {
             return scans.selected_page(reader, &query, &self.options.selection);
         }
         let limit = query.limit;
@@ -166,10 +207,7 @@ impl List {
         for _ in 0..LOG_PAGES_MAX {
             let page = scans.selected_page(reader, &query, &self.options.selection)?;
             let is_short = page.lines.len() < query.limit;
-            lines.extend(page.lines.into_iter().filter(|line| {
-                version.is_none_or(|version| saga_in(line) == Some(version))
-                    && is_in_scope(line, &self.scope)
-            }));
+            lines.extend(page.lines.into_iter().filter(|line| self.is_wanted(line)));
             if lines.len() > limit {
                 lines.truncate(limit);
                 return Ok(Page { next: lines.last().map(|line| line.last_position), lines });
@@ -190,7 +228,7 @@ impl List {
             && may_have_labels
             && !self.options.only_aborted
             && self.filter.waiting != Some(true)
-            && !matches!(self.after, Some(Cursor::Position(_)))
+            && !matches!(self.after, Some(Cursor::Position(_) | Cursor::Gid(_)))
     }
 
     /// The lines of transactions that wait for votes, which the log does not know. If they exceed
@@ -243,7 +281,7 @@ impl List {
             |last: &RunId| voting.run < *last || self.is_spread && voting.run.epoch != last.epoch;
         let is_later = match &self.after {
             Some(Cursor::Runs(lasts)) => lasts.iter().all(is_below),
-            Some(Cursor::Position(_)) | None => true,
+            Some(Cursor::Position(_) | Cursor::Gid(_)) | None => true,
         };
         let is_of = |name: &String| {
             saga_of(voting).is_some_and(|saga| saga == name || saga.split('@').next() == Some(name))
@@ -257,13 +295,16 @@ impl List {
         state_fits && is_later && prefix_fits && work_fits && is_in
     }
 
-    /// A page of what memory and log know.
+    /// A page of what memory and log know; `None` if its cursor is lost.
     pub(crate) fn page(
         &self,
         reader: &dyn LogReader,
         scans: &Scans,
         mut voting: VotingLines,
-    ) -> Result<wire::TransactionList, LogError> {
+    ) -> Result<Option<wire::TransactionList>, LogError> {
+        // This precedes the page, so that whatever changes after the page changes after this time.
+        let may_miss = self.after.is_none() && self.log.is_some() && !self.options.is_by_gid;
+        let recheck_ms = may_miss.then(|| scans.last_change_ms(reader)).transpose()?;
         let has_more = voting.len() > self.limit;
         voting.truncate(self.limit);
         let is_full = voting.len() == self.limit;
@@ -286,15 +327,19 @@ impl List {
             Some(query) => {
                 let limit = self.limit - transactions.len();
                 let recorded =
-                    self.read_log_page(reader, scans, ListQuery { limit, ..query.clone() })?;
-                let lines = recorded.lines.into_iter();
+                    self.read_log(reader, scans, ListQuery { limit, ..query.clone() })?;
+                let Some((lines, next)) = recorded else { return Ok(None) };
+                let lines = lines.into_iter();
                 let has_steps = self.options.has_steps;
                 transactions.extend(lines.map(|line| recorded_line(reader, line, has_steps)));
-                recorded.next.map(|position| position.to_string())
+                next
             }
             None => last.filter(|_| has_more),
         };
-        Ok(page_of(transactions, next))
+        let mut page = page_of(transactions, next);
+        let recheck_ms = recheck_ms.filter(|_| page.next.is_some());
+        page.recheck = recheck_ms.map(|at_ms| GidCursor::recheck_from(at_ms).to_string());
+        Ok(Some(page))
     }
 
     /// Whether memory may know more about a line than the log.

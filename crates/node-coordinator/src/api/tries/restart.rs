@@ -31,7 +31,10 @@ use crate::{
     execution::calls,
     model::{
         Begin, Rejected, checks, known_from,
-        next_try::restart::{NewestTry, Objection, RestartCheck, objections, restart_of},
+        next_try::{
+            restart::{NewestTry, Objection, RestartCheck, objections, restart_of},
+            steps_without_undo,
+        },
         publishes, view,
     },
 };
@@ -63,12 +66,30 @@ impl ScopedApi<'_> {
         let number = split(gid).1;
         let is_superseded = tries.states.iter().any(|(other, _)| *other > number);
         let shown = api.show(gid, false).await?;
+        let is_before_restore = api.runs.loss().is_before(known.run);
+        let mut objections = objections(&known, &live, &shown, (is_superseded, is_before_restore));
+        if Box::pin(self.has_parent_committed_first(&known, &shown)).await {
+            objections.retain(|objection| *objection != Objection::HasParent);
+        }
         Ok(RestartCheck {
-            objections: objections(&known, &live, &shown, is_superseded),
+            objections,
+            steps_without_undo: steps_without_undo(&shown).map(String::from).collect(),
             refusal: check_undone(gid, &known, &live, &tries).err(),
             cancelled: pending_deliveries(&known).map(|(_, name)| name.into()).collect(),
             next_gid: tries.key.gid(number + 1),
             known,
+        })
+    }
+
+    /// Whether the parent had committed before this run aborted. It then has not acted on the abort,
+    /// and will never start the run anew.
+    async fn has_parent_committed_first(self, known: &Known, run: &wire::TransactionView) -> bool {
+        let parent = known.plan.as_ref().and_then(|plan| plan.terms.parent.as_deref());
+        let Some(parent) = parent else { return false };
+        self.show(parent, false).await.is_ok_and(|parent| {
+            let times = parent.decided_at_ms.zip(run.decided_at_ms);
+            parent.outcome == wire::Outcome::Committed
+                && times.is_some_and(|(committed_ms, aborted_ms)| committed_ms < aborted_ms)
         })
     }
 
@@ -88,9 +109,13 @@ impl ScopedApi<'_> {
         self,
         gid: &str,
         next: &NextTry,
+        unless_cancelled: bool,
         (reason, by): (&str, &str),
     ) -> Result<Known, Problem> {
-        let command = Command::Restart(next.clone().into());
+        let command = match unless_cancelled {
+            true => Command::RestartUnlessCancelled(next.clone().into()),
+            false => Command::Restart(next.clone().into()),
+        };
         tracing::info!(gid, by, command = command.name(), reason, "a command");
         let end = Instant::now() + CALL_ENDS_WITHIN;
         while let Some(answer) = self.send_command(gid, command.clone(), (reason, by)).await? {

@@ -136,6 +136,7 @@ pub(super) async fn exchange(
         if own.wait_ms == 0
             && own.take + own.running.len() + own.results.len() == 0
             && !own.stopping
+            && !own.wants_other_leases
         {
             continue;
         }
@@ -164,6 +165,7 @@ fn add_response(all: &mut Exchanged, response: Result<Exchanged, Vec<String>>) {
             all.orders.calls.extend(orders.calls);
             all.orders.stop.extend(orders.stop);
             all.orders.send_again.extend(orders.send_again);
+            all.orders.other_leases.extend(orders.other_leases);
             all.has_news |= has_news;
         }
         Err(send_again) => all.orders.send_again.extend(send_again),

@@ -61,6 +61,10 @@ struct SleepersAndProbes {
     /// counts as failing.
     failed_runs: BTreeSet<RunId>,
     failing_until: Option<Instant>,
+    /// How many more error responses do not count, because a probe has shown that the target is up.
+    excused_errors: usize,
+    /// The call of the newest run that has come. It is the least likely to have failed before.
+    newest: Option<CallId>,
     probe_number: usize,
     probe_cursor: Option<CallId>,
     /// The key of the call that was woken last.
@@ -91,7 +95,10 @@ impl SleepersAndProbes {
         self.probe_number = (self.probe_number + 1) % PROBES;
         match self.probe_number {
             0 => self.sleepers.pop_first(),
-            1 => self.sleepers.pop_last(),
+            1 => {
+                let newest = self.newest.take().and_then(|call| self.sleepers.take(&call));
+                newest.or_else(|| self.sleepers.pop_last())
+            }
             _ => {
                 let from = self.probe_cursor.map_or(Bound::Unbounded, Bound::Excluded);
                 let next = self.sleepers.range((from, Bound::Unbounded)).next();
@@ -140,6 +147,9 @@ impl TargetQueue {
             return false;
         }
         state.sleepers.insert(call);
+        if state.newest.is_none_or(|newest| newest.run < call.run) {
+            state.newest = Some(call);
+        }
         !std::mem::replace(&mut state.has_task, true)
     }
 
@@ -172,6 +182,10 @@ impl TargetQueue {
             return self.note_success();
         }
         let mut state = self.state.lock();
+        if matches!(reply, Reply::Unknown(_)) && state.excused_errors > 0 {
+            state.excused_errors -= 1;
+            return;
+        }
         let enough = self.window.max(FAILED_RUNS_MIN);
         if state.failed_runs.len() < enough {
             state.failed_runs.insert(run);
@@ -181,10 +195,14 @@ impl TargetQueue {
         }
     }
 
+    /// After a probe's success, every sleeper gets its call before errors can stop the queue again.
+    /// Otherwise the calls that fail for reasons of their own would keep the others waiting.
     pub(crate) fn note_success(&self) {
         let mut state = self.state.lock();
         state.failed_runs.clear();
+        state.excused_errors = state.excused_errors.min(state.sleepers.len() + self.window);
         if state.failing_until.take().is_some() {
+            state.excused_errors = state.sleepers.len();
             self.recovered.notify_waiters();
         }
     }

@@ -132,8 +132,13 @@ impl ReplyOnce<'_> {
             *receipt = None;
             let undone = loop {
                 let ended = self.attempt(at, Verb::Undo, None, None, None).await?;
-                // An undo that only waits has not failed, so the fallback is still possible.
-                if !matches!(ended.ending, CallEnding::Blocked { .. }) {
+                // An undo that only waits, or was given back, has not failed. So the fallback is
+                // still possible.
+                if !matches!(
+                    ended.ending,
+                    CallEnding::Blocked { .. }
+                        | CallEnding::Returned(Returned { is_given_back: true, .. })
+                ) {
                     break ended;
                 }
             };
@@ -211,12 +216,19 @@ impl ReplyOnce<'_> {
             }
             Box::pin(in_table.follow_rules(throttles, changes, slot)).await
         };
-        let ended = tokio::select! {
+        let mut ended = tokio::select! {
             biased;
             ended = end => ended.ok()?,
             never = follow_rules => match never {},
         };
         stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
+        // The function may have had its effect, and `attempts: 1` asks for no repeat.
+        if let CallEnding::Returned(Returned { reply, is_given_back: true, .. }) = &mut ended.ending
+            && !(verb == Verb::Do && self.request.filling.has_single_attempt(branch))
+        {
+            // The only reply that costs no kind of call an attempt.
+            *reply = Reply::InProgress(0);
+        }
         let described;
         let reply = match &ended.ending {
             CallEnding::Returned(returned) => &returned.reply,
@@ -306,7 +318,7 @@ fn reply_of(ending: CallEnding<Returned>) -> Reply {
 
 fn without_result(ending: &CallEnding<Returned>) -> Reply {
     match ending {
-        CallEnding::Lost { worker, costs_attempt } => {
+        CallEnding::Lost { worker, costs_attempt, .. } => {
             let detail = format!(
                 "the worker {worker} has lost its lease: it has ended, is paused, or is cut off"
             );

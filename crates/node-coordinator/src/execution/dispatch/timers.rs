@@ -65,9 +65,10 @@ impl Turn<'_> {
 
     /// Whether a timer could abort a transaction that waits for an operator, and so is not armed.
     fn defer_if_held(&self, gid: &str, timer: Timer, at_ms: impl FnOnce() -> u64) -> bool {
-        let (Timer::Votes(run) | Timer::Deadline(run) | Timer::Due(run, ..)) = timer else {
+        if matches!(timer, Timer::Retry(..) | Timer::Lead(_)) {
             return false;
-        };
+        }
+        let run = run_of(timer);
         // If the transaction can ask its caller's service, the deadline only causes that question.
         self.execution.runs.loss().is_before(run)
             && self.awaited(gid, timer).is_none()
@@ -85,7 +86,8 @@ impl Turn<'_> {
                     self.stuck_log.tried_again(gid, known, branch);
                 }
             }
-            Timer::Votes(_) | Timer::Deadline(_) | Timer::Due(..) => {}
+            Timer::Votes(_) | Timer::Deadline(_) | Timer::ExtendedDeadline(..) | Timer::Due(..) => {
+            }
         }
     }
 
@@ -95,7 +97,9 @@ impl Turn<'_> {
         let name = match timer {
             Timer::Retry(_, branch) => &known.branches.get(usize::from(branch))?.resource,
             Timer::Deadline(_) => &known.plan.as_ref()?.terms.ask.as_ref()?.resource,
-            Timer::Votes(_) | Timer::Lead(_) | Timer::Due(..) => return None,
+            Timer::Votes(_) | Timer::Lead(_) | Timer::ExtendedDeadline(..) | Timer::Due(..) => {
+                return None;
+            }
         };
         self.execution.resources.index_of(name)
     }
@@ -122,7 +126,7 @@ impl Turn<'_> {
 fn run_of(timer: Timer) -> RunId {
     match timer {
         Timer::Votes(run) | Timer::Lead(run) | Timer::Deadline(run) => run,
-        Timer::Retry(run, _) | Timer::Due(run, ..) => run,
+        Timer::Retry(run, _) | Timer::ExtendedDeadline(run, _) | Timer::Due(run, ..) => run,
     }
 }
 
@@ -130,7 +134,8 @@ fn run_of(timer: Timer) -> RunId {
 /// longest wait. A longer wait that a service asked for stays as it is, and so do deadlines.
 fn jittered(timer: Timer, after_ms: u64, cap_ms: impl FnOnce() -> u64) -> u64 {
     match timer {
-        Timer::Votes(_) | Timer::Lead(_) | Timer::Deadline(_) | Timer::Due(..) => after_ms,
+        Timer::Votes(_) | Timer::Lead(_) | Timer::Due(..) => after_ms,
+        Timer::Deadline(_) | Timer::ExtendedDeadline(..) => after_ms,
         Timer::Retry(run, branch) => {
             let mixed = (run.number.wrapping_mul(31) + u64::from(branch)).wrapping_mul(0x9e37_79b9);
             let more = (mixed >> 7) % (after_ms / 4 + 1);

@@ -143,7 +143,9 @@ impl LocksAtOwner {
                 self.table.adopt(&gid, run, held);
                 continue;
             }
-            let is_unclear = |epoch| self.runs.loss().is_before(RunId { epoch, number: 0 });
+            let has_ended = saved.known.as_ref().is_some_and(|known| known.finished);
+            let is_unclear =
+                |epoch| !has_ended && self.runs.loss().is_before(RunId { epoch, number: 0 });
             let unclear = held.extract_if(.., |held| is_unclear(held.asker.epoch));
             let unclear: Vec<_> = unclear.map(|held| held.lock).collect();
             if !unclear.is_empty() && !self.table.lock().known.holds(&gid) {

@@ -5,7 +5,7 @@
 //! this module, which also checks a saga's definition against the node's resources.
 
 use handfast_core::{
-    plan::{Kind, Planned},
+    plan::{Calls, Kind, Planned},
     rules::Rules as BranchRules,
     transaction::{Branch, Command, Index, KnownBranch, Voted},
     vote::Proof,
@@ -265,7 +265,7 @@ impl Rules {
         let mut work = self.work(&present.gid, &branch, now_ms)?;
         fence::keep_after_edit(&mut work, before);
         start_deliveries::keep_route(&mut work, &before.act);
-        start_deliveries::keep_order_of_row(&mut work, before);
+        keep_order_key(&mut work, before);
         responses::keep_after_edit(&mut work, &branch, before);
         // The first response of a step that is polled stays in use.
         branch.poll = branch.poll.or_else(|| before.poll.as_ref().map(|_| Box::default()));
@@ -293,6 +293,17 @@ impl Rules {
         plan::check_outputs(&branches[at], &outputs)?;
         plan::check_calls(&branches[at], &wanted.work, input, &outputs)?;
         Ok((wanted.work, wanted.uses))
+    }
+}
+
+/// An edit that names no order key keeps the delivery's place. The key that a start has got from
+/// the locks of its run is chosen anew.
+fn keep_order_key(work: &mut Work, before: &Calls) {
+    if let Work::Calls(calls) = work
+        && !before.leaves_order_if_stuck
+        && (calls.order_key.is_none() || before.act.method == start_deliveries::OUTBOX)
+    {
+        calls.order_key.clone_from(&before.order_key);
     }
 }
 

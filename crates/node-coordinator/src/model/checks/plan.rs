@@ -360,6 +360,7 @@ impl Rules {
             queue: None,
             queue_key: None,
             is_from_outbox: false,
+            parent: None,
         })
     }
 

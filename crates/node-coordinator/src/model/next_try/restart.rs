@@ -1,17 +1,21 @@
 //! Lists the objections to restarting an aborted saga as a new run with the same input. A restart
-//! can do harm, for example if a step was not undone, or if the abort was already announced. A bulk
+//! charges again, so it is safe only for a run that is known to have aborted because a step failed
+//! or found no worker, and only if nothing else speaks against it, such as an announced abort. A bulk
 //! restart leaves out the runs with objections, while an operator who names a run overrides most of
 //! them. `api/tries/restart.rs` collects the objections, and the stored sagas act on them.
 
 use handfast_core::{
-    plan::{Kind, RestartOf},
-    transaction::{Decision, Fate, Known, Live, RestartRefusal},
+    plan::{Kind, Plan, RestartOf},
+    transaction::{Decision, Fate, Index, Known, Live, Reason, RestartRefusal, Voted},
     vote::Cause,
 };
-use handfast_node_base::problem::{Problem, codes};
+use handfast_node_base::{
+    platform::stored_texts::timeline_kind::ACCEPTED_FOR_LATER,
+    problem::{Problem, codes},
+};
 use handfast_wire as wire;
 
-use super::{has_step_without_undo, has_taken_signal, marked_starter};
+use super::{has_step_without_undo, has_taken_signal, has_waited, marked_starter};
 pub use crate::model::marked_calls::marked_route;
 
 /// The result of checking an aborted run for a restart, at the node that holds the run.
@@ -20,6 +24,9 @@ pub struct RestartCheck {
     pub known: Known,
     /// The gravest objection comes first.
     pub objections: Vec<Objection>,
+    /// The steps behind [`Objection::StepWithoutUndo`]. Their definition may say that they have
+    /// nothing to undo.
+    pub steps_without_undo: Vec<String>,
     /// Why no further try can begin now, such as an earlier try that is still being undone.
     pub refusal: Option<Problem>,
     /// The names of the deliveries that a restart cancels.
@@ -46,6 +53,9 @@ pub enum Objection {
     Cancelled,
     Refused,
     Signalled,
+    NoFailedStep,
+    HasParent,
+    BeforeRestore,
     Announced,
     StepWithoutUndo,
     Resolved,
@@ -62,6 +72,9 @@ impl Objection {
             Self::Cancelled => "cancelled",
             Self::Refused => "refused",
             Self::Signalled => "signalled",
+            Self::NoFailedStep => "no_failed_step",
+            Self::HasParent => "has_parent",
+            Self::BeforeRestore => "before_restore",
             Self::Announced => "announced",
             Self::StepWithoutUndo => "step_without_undo",
             Self::Resolved => "resolved",
@@ -100,7 +113,7 @@ pub(crate) fn objections(
     known: &Known,
     live: &Live,
     shown: &wire::TransactionView,
-    is_superseded: bool,
+    (is_superseded, is_before_restore): (bool, bool),
 ) -> Vec<Objection> {
     let (Some(plan), Some(_), Some(Decision::Abort(reason))) =
         (&known.plan, known.saga(), &known.decision)
@@ -110,7 +123,8 @@ pub(crate) fn objections(
     // A run of an earlier release shows its starter only in the marks of its deliveries.
     let has_starter = plan.terms.has_starter
         || plan.terms.rules.iter().any(|(_, rules)| marked_starter(rules).is_some());
-    let is_cancelled = reason.refusal.code == codes::CALLER_ABORT.name;
+    let is_cancelled = known.is_cancelled();
+    let is_refused = reason.refusal.cause == Cause::Business;
     let is_resolved = (0..).zip(&known.branches).any(|(at, branch)| {
         known.kind(at) != Kind::Deliver && matches!(branch.fate, Fate::Resolved { .. })
     });
@@ -119,12 +133,51 @@ pub(crate) fn objections(
         (Objection::Subscription, has_starter),
         (Objection::Superseded, is_superseded),
         (Objection::Cancelled, is_cancelled),
-        (Objection::Refused, !is_cancelled && reason.refusal.cause == Cause::Business),
+        (Objection::Refused, !is_cancelled && is_refused),
         (Objection::Signalled, has_taken_signal(shown)),
+        (
+            Objection::NoFailedStep,
+            !is_cancelled && !is_refused && !has_failed_step(known, plan, reason, shown),
+        ),
+        (Objection::HasParent, plan.terms.parent.is_some()),
+        (Objection::BeforeRestore, is_before_restore),
         (Objection::Announced, is_undone && known.may_have_announced_abort(live)),
         (Objection::StepWithoutUndo, has_step_without_undo(shown)),
         (Objection::Resolved, is_resolved),
         (Objection::RestartedBefore, plan.terms.restart.is_some()),
     ];
     all.into_iter().filter(|(_, holds)| *holds).map(|(objection, _)| objection).collect()
+}
+
+/// Whether the records show that the run has aborted at a step that failed, or was never taken.
+fn has_failed_step(
+    known: &Known,
+    plan: &Plan,
+    reason: &Reason,
+    shown: &wire::TransactionView,
+) -> bool {
+    let all = || (0..).take(known.branches.len());
+    let name = |at: Index| &known.branches[usize::from(at)].name;
+    // A service that has accepted the work has not failed, however long it takes.
+    let is_accepted = |at: Index| {
+        let mut lines = shown.timeline.iter().filter(|it| it.branch.as_ref() == Some(name(at)));
+        known.polling(at).is_some() || lines.any(|line| line.what == ACCEPTED_FOR_LATER)
+    };
+    let is_called = |at: Index| !known.is_wait(at) && !is_accepted(at);
+    if reason.refusal.code != codes::DEADLINE.name {
+        return all().any(|at| reason.branch.as_ref() == Some(name(at)) && is_called(at));
+    }
+    let is_over = |at: Index| {
+        matches!(known.branches[usize::from(at)].vote, Voted::Yes | Voted::ReadOnly)
+            || known.skipped(at).is_some()
+    };
+    let is_due = |at: &Index| {
+        let before = &plan.branches[usize::from(*at)].after;
+        plan.kind(*at) != Kind::Deliver && !is_over(*at) && before.iter().all(|it| is_over(*it))
+    };
+    let due = Vec::from_iter(all().filter(is_due));
+    let failures = known.failures(&Live::default());
+    let has_failed = failures.iter().any(|failure| due.contains(&failure.branch));
+    // Without a failure, an earlier wait may have used up the time, and would do so again.
+    !due.is_empty() && due.iter().all(|at| is_called(*at)) && (has_failed || !has_waited(shown))
 }

@@ -23,6 +23,8 @@ pub(crate) fn add_details(view: &mut wire::TransactionView, known: &Known, live:
     view.labels.extend(known.labels().iter().cloned());
     view.step_failures = failures(known, live);
     view.restart_of = restart.map(|restart| restart.gid.clone());
+    view.parent =
+        known.plan.as_ref().and_then(|plan| plan.terms.parent.as_deref()).map(String::from);
     view.restarted_as = known.next_try().map(|next| next.gid.clone());
 }
 

@@ -219,6 +219,11 @@ fn line_of_record(view: &wire::TransactionView, record: Record) -> Line {
         Record::Accepted { proposal } => Line::of("accepted", None, proposal.to_string()),
         Record::Failed { failure } => Line::of("failed", name(failure.branch), ""),
         Record::Restarted { next, reason } => restarted(&next.gid, &reason),
+        Record::Extended { by_ms, reason } => {
+            let detail = format!("by {}: {reason}", handfast_saga::span(by_ms));
+            Line::of("deadline moved", None, detail.trim_end_matches([':', ' ']))
+        }
+        Record::Cancelled { reason } => Line::of("cancelled after its abort", None, reason),
         Record::Finished => Line::of("finished", None, ""),
         Record::Listed { .. } | Record::ItemEnded { .. } => items::line_of_record(view, record),
         Record::Reached { branch }

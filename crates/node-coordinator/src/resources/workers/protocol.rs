@@ -44,6 +44,9 @@ pub struct WorkerPoll {
     /// It takes no more calls.
     #[serde(default)]
     pub stopping: bool,
+    /// Asks for `other_leases`. Send it only while the last response had `takes_given_back`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wants_other_leases: bool,
 }
 
 /// How a function has ended.
@@ -75,6 +78,10 @@ pub struct WorkerResult {
     /// response had `takes_retry_after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after_ms: Option<u64>,
+    /// With `failed`: the worker has cancelled the function because it stops, which uses none of
+    /// the call's attempts. Send it only while the last response had `takes_given_back`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub given_back: bool,
 }
 
 /// What has happened to a call in a worker.
@@ -127,6 +134,14 @@ pub struct WorkerOrders {
     /// Whether results may have `retry_after_ms`. Older nodes refuse that field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_retry_after: bool,
+    /// Whether results may have `given_back`, and requests `wants_other_leases`. Older nodes refuse
+    /// those fields.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub takes_given_back: bool,
+    /// The worker's leases that `running` lacks. Their calls are in a response that it has not
+    /// read, for example because a function blocks its event loop.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_leases: Vec<String>,
 }
 
 /// A function to run.
@@ -181,6 +196,42 @@ pub enum WorkerStopReason {
     Timeout,
     /// Its lease has ended. Its result no longer counts, but may cause another undo.
     Lost,
+}
+
+/// Asks which rows of a worker's barrier no call needs any more.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct EndedStepsQuery {
+    /// The names of the worker's sagas, without versions. Only their functions are returned.
+    pub sagas: Vec<String>,
+    /// Only the steps of runs that ended at least this long ago. It must be at most half of the
+    /// node's `retention_ms`, because the node cannot vouch for a run that it has forgotten.
+    pub ended_for_ms: u64,
+    /// At most 200 rows.
+    pub rows: Vec<BarrierRow>,
+}
+
+/// The key of a row in the table `handfast_barrier`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct BarrierRow {
+    /// The column `gid`.
+    pub gid: String,
+    /// The column `branch`.
+    pub branch: String,
+}
+
+/// The rows that a worker may delete.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct EndedSteps {
+    /// Those of the request's rows whose runs have ended.
+    pub rows: Vec<BarrierRow>,
 }
 
 /// The workers, and the calls that wait for them.

@@ -3,9 +3,21 @@
 //! of transactions ask this before they are released, and the backlog asks before it moves a run
 //! out of memory.
 
-use super::Workers;
+use std::collections::HashSet;
+
+use handfast_node_base::platform::scope::Scope;
+
+use super::{Workers, protocol::WorkerPoll};
 
 impl Workers {
+    /// The leases that a worker has been given, and that its request does not renew.
+    pub(crate) fn other_leases(&self, poll: &WorkerPoll, scope: &Scope) -> Vec<String> {
+        let renewed = HashSet::<&String>::from_iter(&poll.running);
+        let all = self.state.lock().table.leases_of(&poll.worker, &poll.sagas);
+        let texts = all.iter().filter(|lease| scope.has_name(&lease.gid)).map(|lease| lease.text());
+        texts.filter(|text| !renewed.contains(text)).collect()
+    }
+
     /// Whether a function of this run has a lease, and has not returned.
     pub(crate) fn is_running(&self, gid: &str) -> bool {
         self.state.lock().table.is_running(gid)

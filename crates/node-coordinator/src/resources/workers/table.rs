@@ -62,6 +62,8 @@ pub(crate) struct LeaseHolder<'a> {
     pub(crate) is_taken_over: bool,
     /// Whether it was silent for so long that the earlier node may have ended the lease.
     pub(crate) was_silent: bool,
+    /// Whether it has said that it stops.
+    pub(crate) is_stopping: bool,
 }
 
 /// The result of a renewal.
@@ -280,6 +282,7 @@ impl<C, R> CallTable<C, R> {
         }
         let Some(attempt) = self.running(lease) else { return Renewal::Lost };
         (attempt.ends_at, attempt.worker) = (ends_at, Arc::clone(holder.worker));
+        attempt.is_worker_stopping |= holder.is_stopping;
         attempt.stop.map_or(Renewal::Running, |reason| Renewal::Stop {
             reason,
             is_news: !std::mem::replace(&mut attempt.is_told_to_stop, true),
@@ -354,6 +357,16 @@ impl<C, R> CallTable<C, R> {
     ) -> impl Iterator<Item = (&FunctionCall<C>, Option<&str>)> {
         let run = self.runs.get(gid).into_iter();
         run.flat_map(|run| run.calls.iter().map(|call| (call, run.worker_of(call))))
+    }
+
+    /// The leases of the attempts that a worker runs for these sagas.
+    pub(crate) fn leases_of(&self, worker: &str, sagas: &[String]) -> Vec<CallLease> {
+        let mut leases = Vec::new();
+        for (gid, run) in self.timed_runs.iter().filter_map(|gid| self.runs.get_key_value(gid)) {
+            let own = run.attempts.iter().filter(|it| *it.worker == *worker);
+            leases.extend(own.filter_map(|attempt| attempt.current_lease(gid, sagas)));
+        }
+        leases
     }
 
     pub(crate) fn overdue(&self) -> impl Iterator<Item = OverdueAttempt<'_>> {

@@ -125,7 +125,8 @@ impl WorkerResult {
             }
         };
         let origin = AttemptOrigin::new(Some(worker), self.function.as_deref());
-        Some(Returned { reply, needs_undo: self.needs_undo, origin })
+        let is_given_back = self.given_back && self.outcome == WorkerOutcome::Failed;
+        Some(Returned { reply, needs_undo: self.needs_undo, is_given_back, origin })
     }
 }
 

@@ -36,6 +36,10 @@ impl Workers {
         Some(match call.is_queued() {
             false if !call.is_throttled => "an earlier attempt, which may still be running".into(),
             false if has_worker => TURN_UNDER_LIMIT.into(),
+            true if has_worker && call.is_suspect => format!(
+                "a free worker of {saga} without another suspect call: this call has lost two \
+                 workers, and such calls are held apart"
+            ),
             true if has_worker => format!("a free worker of {saga}"),
             _ => format!("a worker that has {saga}; none is running"),
         })

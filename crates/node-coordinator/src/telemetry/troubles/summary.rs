@@ -172,6 +172,19 @@ impl Troubles {
         self.state_counts().stuck
     }
 
+    /// For each saga with runs that wait for an operator: the first deadline that aborts one.
+    pub(crate) fn first_deadlines_of_stuck_runs(&self) -> BTreeMap<String, u64> {
+        let mut first = BTreeMap::<&str, u64>::new();
+        let entries = if self.stuck() > 0 { self.entries() } else { Vec::new() };
+        for (_, entry) in &entries {
+            if let Some((saga, at_ms)) = entry.signature.saga.as_deref().zip(entry.stuck_until_ms) {
+                let earliest = first.entry(saga).or_insert(u64::MAX);
+                *earliest = at_ms.get().min(*earliest);
+            }
+        }
+        first.into_iter().map(|(saga, at_ms)| (saga.into(), at_ms)).collect()
+    }
+
     /// How many transactions wait for an operator at each resource.
     pub(crate) fn stuck_by_resource(&self) -> BTreeMap<String, u64> {
         let mut stuck = BTreeMap::<String, u64>::new();

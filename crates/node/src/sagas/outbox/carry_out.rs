@@ -119,6 +119,7 @@ impl Definitions {
         start.turn = turn.cloned();
         start.scope = scope;
         start.marked_route = row.marked_route;
+        start.parent = row.parent;
         self.start_durably(start).await
     }
 

@@ -31,6 +31,8 @@ pub(crate) struct RunSaga {
     /// Those of `wanted`, in which a node of 0.5.0 would refuse them.
     #[serde(default, skip_serializing_if = "wire::Labels::is_empty")]
     labels: wire::Labels,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    parent: Option<String>,
 }
 
 impl Call for RunSaga {
@@ -42,26 +44,43 @@ impl Call for RunSaga {
 impl RunSaga {
     /// The call that brings the start of a request or a message to the holder of its gid.
     pub(super) fn to_holder(start: Start) -> (To, Self) {
-        let Start { saga: name, request: mut wanted, origin, trace, scope, marked_route, .. } =
-            start;
+        let Start {
+            saga: name,
+            request: mut wanted,
+            origin,
+            trace,
+            scope,
+            marked_route,
+            parent,
+            ..
+        } = start;
         let holder = To::holder_of(wanted.gid.get_or_insert_with(|| scope.new_gid()));
         let labels = std::mem::take(&mut wanted.labels);
         let caused =
             if let StartOrigin::Message(caused) = origin { caused } else { Caused::default() };
-        (holder, Self { name, wanted, caused, trace, scope, marked_route, labels })
+        (holder, Self { name, wanted, caused, trace, scope, marked_route, labels, parent })
     }
 
     /// Carries it out at a share.
     pub(crate) async fn at(self, sagas: &Definitions) -> Result<HolderResponse, Problem> {
-        let Self { name: saga, wanted: mut request, caused, trace, scope, marked_route, labels } =
-            self;
+        let Self {
+            name: saga,
+            wanted: mut request,
+            caused,
+            trace,
+            scope,
+            marked_route,
+            labels,
+            parent,
+        } = self;
         request.labels = labels;
         let origin = if caused.causationid.is_some() {
             StartOrigin::Message(caused)
         } else {
             StartOrigin::Request
         };
-        let start = Start { origin, trace, scope, marked_route, ..Start::new(&saga, request) };
+        let start =
+            Start { origin, trace, scope, marked_route, parent, ..Start::new(&saga, request) };
         encode_response(sagas.start(start, &Unlimited).await)
     }
 }

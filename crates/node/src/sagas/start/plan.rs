@@ -14,7 +14,6 @@ use handfast_node_coordinator::{
     Begin,
     next_try::{self, restart::restart_of},
     require_marks,
-    start_deliveries::keep_terms_of_try,
 };
 use handfast_saga::{pausing_steps, with_all_default_rules};
 use handfast_wire as wire;
@@ -121,6 +120,7 @@ impl StartAtHolder<'_> {
             terms.saga = Some(format!("{name}@{version}"));
             terms.has_starter = matches!(self.start.origin, StartOrigin::Message(_));
             terms.is_from_outbox = self.start.is_from_outbox;
+            terms.parent = self.start.parent.as_deref().map(Box::from);
             terms.pausing_steps = pausing_steps(&saga.saga.definition);
             let release = defaults.as_ref().and_then(|defaults| defaults.release_locks);
             terms.releases_locks_early = release == Some(wire::ReleaseLocks::BeforeDeliveries);
@@ -157,8 +157,9 @@ impl StartAtHolder<'_> {
             terms.input.clone_from(&plan.terms.input);
         }
         terms.labels = known.labels().to_vec();
-        keep_terms_of_try(begin, known);
-        self.definitions.transactions.api_within(&self.start.scope).fix_new_starts(begin, 0).await
+        terms.parent = known.plan.as_ref().and_then(|plan| plan.terms.parent.clone());
+        let transactions = self.definitions.transactions.api_within(&self.start.scope);
+        transactions.fix_starts_of_try(begin, known).await
     }
 }
 

@@ -178,6 +178,7 @@ impl Start {
             trace,
             scope: start.terms.scope.clone(),
             marked_route: start.marked_route.clone(),
+            parent: None,
         })
     }
 }

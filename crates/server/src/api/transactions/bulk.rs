@@ -152,6 +152,27 @@ pub(super) async fn rerun(
     Ok(Told(api.transactions().api_within(&scope).bulk(command, &by.0).await?))
 }
 
+/// Moves the deadlines of the runs of one page.
+///
+/// If the request is repeated, they move again.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/transactions:extend", operation_id = "extend_many", tag = "transactions",
+    params(How),
+    request_body = wire::BulkExtend, responses(Told)
+))]
+pub(super) async fn extend(
+    State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
+    Extension(by): Extension<Caller>,
+    QueryParams(how): QueryParams<How>,
+    request: Request,
+) -> Result<Told, Problem> {
+    let mut wanted: wire::BulkExtend = body::json(request).await?;
+    wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
+    let command = BulkOperation::Extend(wanted);
+    Ok(Told(api.transactions().api_within(&scope).bulk(command, &by.0).await?))
+}
+
 /// Whether this is a dry run. The other parameters are only for commands to one transaction.
 pub(super) fn is_dry(how: &How, body: Option<bool>) -> Result<bool, Problem> {
     how.is_anyway("bulk command")?;

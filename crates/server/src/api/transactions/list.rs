@@ -8,7 +8,7 @@ use crate::{
     http::{Problem, auth::Scope, body::Json, query_params::QueryParams},
 };
 
-/// Lists transactions, the newest first.
+/// Lists transactions, the newest first unless `order` says otherwise.
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/transactions", tag = "transactions",
     params(wire::TransactionFilter),

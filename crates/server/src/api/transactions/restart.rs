@@ -44,7 +44,8 @@ pub(super) async fn restart(
 
 /// Restarts the aborted runs of one page.
 ///
-/// It leaves out the runs that a person should look at first, such as refused or cancelled ones.
+/// It takes only runs that have aborted because a step failed or found no worker, and counts the
+/// others in `left_out`.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions:restart", tag = "transactions",
     params(How),

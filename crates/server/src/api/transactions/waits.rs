@@ -1,4 +1,4 @@
-//! Signals, replies, cancellations, and new times for waits.
+//! Signals, replies, cancellations, and new times for waits and deadlines.
 
 use axum::{
     extract::Request,
@@ -84,4 +84,21 @@ pub(super) async fn cancel(to: ToOne<'_>, body: Request) -> Result<Response, Pro
 ))]
 pub(super) async fn reschedule(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     to.give(OperatorCommand::Reschedule(body::json(body).await?), as_known).await
+}
+
+/// Moves the deadline of a run that is not decided.
+///
+/// If the request is repeated, the deadline moves again.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/transactions/{gid}:extend", tag = "transactions",
+    params(("gid" = String, Path, description = "The transaction's gid."), super::How),
+    request_body = wire::Extend,
+    responses(
+        (status = 200, description = "The new deadline is recorded.", body = wire::TransactionView),
+        (status = 409, description = "It is decided, or no deadline can abort it.",
+            body = wire::Problem, content_type = "application/problem+json"),
+    )
+))]
+pub(super) async fn extend(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
+    to.give(OperatorCommand::Extend(body::json(body).await?), as_known).await
 }

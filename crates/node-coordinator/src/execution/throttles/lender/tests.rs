@@ -38,7 +38,7 @@ struct Cluster {
     map_version: u64,
 }
 
-const REPORTS_MAX: u64 = 3;
+const REPORTS_MAX: u64 = 2;
 const MAP_CHANGES_MAX: u64 = 4;
 
 fn step() -> SagaStep {

@@ -39,6 +39,7 @@ impl Losses {
     pub(super) fn note<C, R>(&mut self, call: &FunctionCall<C>, ending: &CallEnding<R>, now: u64) {
         match (ending, self.0.iter().position(|it| it.is_of(call))) {
             (CallEnding::Returned(_), Some(at)) => _ = self.0.swap_remove(at),
+            (CallEnding::Lost { was_stopping: true, .. }, _) => {}
             (CallEnding::Lost { .. }, Some(at)) => self.0[at].count += 1,
             (CallEnding::Lost { .. }, None) => self.0.push(LossCount {
                 branch: Arc::clone(&call.branch),

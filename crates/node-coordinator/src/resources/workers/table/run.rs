@@ -41,6 +41,8 @@ pub(crate) enum CallEnding<R> {
     Lost {
         worker: Arc<str>,
         costs_attempt: bool,
+        /// Whether the worker had said that it stops, as in a deployment.
+        was_stopping: bool,
     },
     /// The function of this worker has not returned one lease after its timeout.
     Overdue(Arc<str>),
@@ -95,7 +97,7 @@ pub(crate) struct FunctionCall<C> {
     pub(super) is_queued: bool,
     pub(super) is_recalled: bool,
     /// Whether it has lost so many workers that it may be the cause.
-    pub(super) is_suspect: bool,
+    pub(crate) is_suspect: bool,
 }
 
 impl<C> FunctionCall<C> {
@@ -167,6 +169,8 @@ pub(super) struct FunctionAttempt<R> {
     pub(super) stop: Option<StopReason>,
     /// Whether its worker was told to stop it.
     pub(super) is_told_to_stop: bool,
+    /// Whether its worker has said that it stops. Its loss then says nothing about its call.
+    pub(super) is_worker_stopping: bool,
     /// Whether an earlier node may have ended its lease, and handed its call out again.
     pub(super) may_be_replaced: bool,
     /// The function's result, until a call ends with it.
@@ -197,6 +201,7 @@ impl<R> FunctionAttempt<R> {
             ends_at: time.now + time.lease_ms,
             stop: None,
             is_told_to_stop: false,
+            is_worker_stopping: false,
             may_be_replaced: false,
             result: None,
             is_done: false,
@@ -210,6 +215,23 @@ impl<R> FunctionAttempt<R> {
 
     pub(super) fn is_running(&self) -> bool {
         self.state != AttemptState::Ended && self.result.is_none()
+    }
+
+    /// Its lease, if its call is of one of these sagas, and waits for its result.
+    pub(super) fn current_lease(
+        &self,
+        gid: &Arc<str>,
+        sagas: &[String],
+    ) -> Option<super::CallLease> {
+        let is_current = self.state == AttemptState::Current && self.is_running();
+        let call = self.call.as_ref().filter(|_| is_current)?;
+        sagas.iter().any(|saga| **saga == *call.saga).then(|| super::CallLease {
+            gid: Arc::clone(gid),
+            branch: Arc::clone(&self.branch),
+            is_undo: self.is_undo,
+            serial: self.serial,
+            is_suspect: call.is_suspect,
+        })
     }
 
     /// Its call, if it still runs after its timeout.
@@ -294,13 +316,15 @@ impl<R> FunctionAttempt<R> {
         if self.result.is_some() && self.may_be_replaced && time.may_attach {
             return None;
         }
-        let costs_attempt = self.is_suspect();
+        let was_stopping = self.is_worker_stopping;
+        let costs_attempt = self.is_suspect() && !was_stopping;
         let worker = || Arc::clone(&self.worker);
         let (ending, state) = match self.result.take() {
             Some(result) => (CallEnding::Returned(result), AttemptState::Ended),
-            None if time.now > self.ends_at => {
-                (CallEnding::Lost { worker: worker(), costs_attempt }, AttemptState::Ended)
-            }
+            None if time.now > self.ends_at => (
+                CallEnding::Lost { worker: worker(), costs_attempt, was_stopping },
+                AttemptState::Ended,
+            ),
             None if time.now > self.timeout_at.saturating_add(time.lease_ms) => {
                 (CallEnding::Overdue(worker()), AttemptState::Overdue)
             }

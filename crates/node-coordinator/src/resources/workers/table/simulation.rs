@@ -145,6 +145,7 @@ impl World {
         }
         let (worker, machine) = ("worker".into(), self.machines[function.run]);
         let holder = LeaseHolder {
+            is_stopping: false,
             worker: &worker,
             is_taken_over: machine.is_taken_over && !machine.is_finished,
             was_silent: self.now - function.confirmed >= LEASE_MS,

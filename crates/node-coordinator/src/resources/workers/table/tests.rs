@@ -62,13 +62,23 @@ impl World {
     }
 
     fn fail_oldest(&mut self) {
-        let holder = LeaseHolder { worker: &self.worker, is_taken_over: false, was_silent: false };
+        let holder = LeaseHolder {
+            worker: &self.worker,
+            is_taken_over: false,
+            was_silent: false,
+            is_stopping: false,
+        };
         self.table.report(&self.running.remove(0), holder, Some(((), false)));
     }
 
     /// Lets every attempt become overdue or lost, and returns the endings since the last time.
     fn wait(&mut self) -> Vec<CallEnding<()>> {
-        let holder = LeaseHolder { worker: &self.worker, is_taken_over: false, was_silent: false };
+        let holder = LeaseHolder {
+            worker: &self.worker,
+            is_taken_over: false,
+            was_silent: false,
+            is_stopping: false,
+        };
         for _ in 0..=TIMEOUT_MS + LEASE_MS {
             self.running.iter().for_each(|lease| _ = self.table.renew(lease, holder));
             self.table.advance_clock(1);
@@ -138,7 +148,11 @@ fn a_step_that_hangs_in_half_of_the_places_goes_to_other_workers() {
 #[test]
 fn calls_that_were_lost_twice_run_apart_and_only_then_their_losses_count() {
     let mut world = World::new();
-    let lost = |costs_attempt| CallEnding::Lost { worker: "one".into(), costs_attempt };
+    let lost = |costs_attempt| CallEnding::Lost {
+        worker: "one".into(),
+        costs_attempt,
+        was_stopping: false,
+    };
     for _ in 0..2 {
         world.add(0..2, "order@1/charge", Purpose::Step);
         assert_eq!(world.take(8), [0, 1]);
