@@ -57,7 +57,7 @@ mod later;
 mod record;
 mod schema;
 #[allow(dead_code, reason = "each driver uses some of them")]
-mod sql;
+pub(crate) mod sql;
 #[cfg(any(
     feature = "barrier-sqlx-mysql",
     feature = "barrier-sqlx-postgres",

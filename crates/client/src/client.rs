@@ -238,6 +238,28 @@ impl Handfast {
         self.link.read(list_path(filter)).await
     }
 
+    /// All pages of [`find`](Self::find) as one. It has each transaction that fits the filter all
+    /// the time, also if that changes meanwhile.
+    ///
+    /// # Errors
+    /// A page could not be read.
+    pub async fn find_all(&self, filter: &TransactionFilter) -> Result<TransactionList, Error> {
+        let (mut filter, mut all) = (filter.clone(), TransactionList::default());
+        let (mut listed, mut recheck) = (std::collections::HashSet::new(), None);
+        loop {
+            let page = self.find(&filter).await?;
+            let lines = page.transactions.into_iter();
+            all.transactions.extend(lines.filter(|line| listed.insert(line.gid.clone())));
+            all.unchecked.extend(page.unchecked);
+            all.unchecked.dedup();
+            recheck = recheck.or(page.recheck);
+            filter.after = page.next.or_else(|| recheck.take());
+            if filter.after.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
     /// As [`find`](Self::find), with the filter and each line in two parts.
     ///
     /// # Errors
@@ -387,6 +409,7 @@ fn list_path(filter: &TransactionFilter) -> String {
         ("waiting", filter.waiting.map(|waiting| if waiting { "true" } else { "false" })),
         ("since_ms", since_ms.as_deref()),
         ("until_ms", until_ms.as_deref()),
+        ("order", (filter.order == Some(crate::wire::ListOrder::Gid)).then_some("gid")),
         ("limit", limit.as_deref()),
         ("after", filter.after.as_deref()),
     ];

@@ -48,6 +48,7 @@ mod declaration;
 mod failure;
 mod handle;
 mod held;
+mod old_rows;
 #[cfg(any(
     feature = "barrier-sqlx-mysql",
     feature = "barrier-sqlx-postgres",

@@ -84,6 +84,18 @@ pub enum TxCommand {
     },
     /// Move the time at which a wait ends or times out, or at which a delayed delivery is sent.
     Reschedule(Reschedule),
+    /// Move the deadline of a run; or of all that match a filter. A repeat moves it again.
+    Extend {
+        #[command(flatten)]
+        told: Told,
+        /// The time to add, such as 3d.
+        #[arg(long, value_name = "DURATION", value_parser = time::positive_duration)]
+        by: Duration,
+        /// Also move it by more than 7 days in all. Barriers must then keep their rows that much
+        /// longer, because an undo without its row undoes nothing.
+        #[arg(long)]
+        outlast_barriers: bool,
+    },
     /// Commit a transaction that is held or open; or all that match a filter.
     Commit(Told),
     /// Abort a transaction that is not decided; or all that match a filter.
@@ -133,6 +145,10 @@ pub enum TxCommand {
         in_each: Option<String>,
         #[command(flatten)]
         seen: Seen,
+        /// The output of a step that is done. It is needed if a later branch uses it.
+        #[arg(long, value_name = "JSON|@FILE", allow_hyphen_values = true)]
+        #[arg(requires = "gid", conflicts_with_all = ["undone", "anyway"])]
+        output: Option<String>,
         /// Declare it even if the branch can still end by itself, because its resource is only
         /// down. When the resource answers again, the branch is ended as you declared. If it had
         /// ended the other way before, the transaction becomes mixed, and your manual

@@ -59,12 +59,18 @@ pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
         TxCommand::Retry { told: Told { whom, reason }, branch, fresh_key } => {
             (Word::Retry { branch, fresh_key }, whom, reason)
         }
+        TxCommand::Extend { told: Told { whom, reason }, by, outlast_barriers } => {
+            let mut extend = wire::Extend::new(&format!("{}ms", wire::whole_ms(by)), &reason);
+            extend.outlast_barriers = outlast_barriers;
+            (Word::Extend(extend), whom, reason)
+        }
         TxCommand::Edit(wanted) => {
             let branch = word::edited(&hf, &wanted).await?;
             (Word::Edit(branch.into()), wanted.whom, wanted.reason)
         }
         TxCommand::Rerun { whom, branch, reason } => (Word::Rerun { branch }, whom, reason),
-        TxCommand::Resolve { whom, branch, in_each, seen, anyway, reason } => {
+        TxCommand::Resolve { whom, branch, in_each, seen, output: given, anyway, reason } => {
+            let step_output = waits::json("--output", given.as_deref())?;
             let (branch, outcome) = (branch.or(in_each), seen.outcome());
             if let (Some(gid), Some(branch)) = (&whom.gid, &branch) {
                 // The node makes the dry run.
@@ -74,7 +80,7 @@ pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
                     async { Ok(((), format!("declare the branch {branch} of {gid} {end}"))) };
                 confirm::proceeds(confirm, plan, output).await?;
             }
-            (Word::Resolve { branch, outcome, anyway }, whom, reason)
+            (Word::Resolve { branch, outcome, step_output, anyway }, whom, reason)
         }
     };
     match &whom.gid {

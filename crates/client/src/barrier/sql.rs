@@ -9,6 +9,10 @@ pub struct Statements {
     pub take_back: &'static str,
     pub write: &'static str,
     pub prune: &'static str,
+    #[allow(dead_code, reason = "only the drivers of workers use it")]
+    pub keys_after: &'static str,
+    #[allow(dead_code, reason = "only the drivers of workers use it")]
+    pub remove: &'static str,
 }
 
 pub const POSTGRES: Statements = statements(include_str!("statements/postgres.sql"));
@@ -24,5 +28,7 @@ const fn statements(file: &'static str) -> Statements {
         take_back: part(file, "take_back"),
         write: part(file, "write"),
         prune: part(file, "prune"),
+        keys_after: part(file, "keys_after"),
+        remove: part(file, "remove"),
     }
 }

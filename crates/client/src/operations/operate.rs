@@ -50,6 +50,8 @@ pub enum BulkCommand {
     Edit(Box<BulkEdit>),
     /// As [`Handfast::resolve_all`].
     Resolve(BulkResolve),
+    /// As [`Handfast::extend`], with the reason of the [`Bulk`].
+    Extend(Bulk, wire::Extend),
 }
 
 impl Handfast {
@@ -199,6 +201,52 @@ impl Handfast {
         self.asked(format!("{}?dry_run=true", word(gid, "reschedule")), json(reschedule)).await
     }
 
+    /// Moves the deadline of a run that is not decided.
+    ///
+    /// # Errors
+    /// No deadline can abort the run, or the node did not confirm the command. If it is sent again,
+    /// the deadline may move twice, so the client does not repeat it after a lost answer.
+    pub async fn extend(
+        &self,
+        gid: &str,
+        extend: &wire::Extend,
+    ) -> Result<wire::Transaction, Error> {
+        self.asked_once(word(gid, "extend"), json(extend)).await
+    }
+
+    /// Returns what [`extend`](Self::extend) would do. Nothing happens.
+    ///
+    /// # Errors
+    /// The command would be refused, or the node did not answer.
+    pub async fn dry_extend(&self, gid: &str, extend: &wire::Extend) -> Result<DryRun, Error> {
+        self.asked(format!("{}?dry_run=true", word(gid, "extend")), json(extend)).await
+    }
+
+    /// As [`resolve`](Self::resolve), and can give a step the output that later branches use.
+    ///
+    /// # Errors
+    /// A later branch would lack a value, or the node did not confirm the command. It is safe to
+    /// send it again.
+    pub async fn resolve_with(
+        &self,
+        gid: &str,
+        resolve: &wire::ResolveRequest,
+    ) -> Result<wire::Transaction, Error> {
+        self.told(gid, "resolve", resolve).await
+    }
+
+    /// Returns what [`resolve_with`](Self::resolve_with) would do. Nothing happens.
+    ///
+    /// # Errors
+    /// The command would be refused, or the node did not answer.
+    pub async fn dry_resolve_with(
+        &self,
+        gid: &str,
+        resolve: &wire::ResolveRequest,
+    ) -> Result<DryRun, Error> {
+        self.asked(format!("{}?dry_run=true", word(gid, "resolve")), json(resolve)).await
+    }
+
     /// Returns what [`resolve_anyway`](Self::resolve_anyway) would do. Nothing happens.
     ///
     /// # Errors
@@ -338,6 +386,15 @@ impl Handfast {
                 let mut request = BulkResolveRequest::from(bulk.clone());
                 request.filter = selection.with(bulk.filter.clone());
                 ("resolve", json(&request))
+            }
+            BulkCommand::Extend(bulk, extend) => {
+                let mut request = wire::BulkExtend::default();
+                request.filter = selection.with(bulk.filter.clone());
+                request.by.clone_from(&extend.by);
+                request.reason.clone_from(&bulk.reason);
+                request.outlast_barriers = extend.outlast_barriers;
+                request.dry_run = bulk.dry_run;
+                ("extend", json(&request))
             }
         };
         self.send_bulk(verb, body).await

@@ -100,6 +100,7 @@ impl<'w> IntoFuture for Starting<'w> {
         Box::pin(async move {
             let mut start = self.start?;
             start.gid = Some(self.gid.clone());
+            start.parent = self.handfast.parent();
             for (name, text) in &self.handfast.link.labels {
                 start.labels.entry(name.clone()).or_insert_with(|| text.clone());
             }

@@ -186,9 +186,11 @@ impl Sagas {
         start::warn_if_in_block(name);
         let path = format!("/v1/sagas/{}:run", escape(name));
         let run = with_client_labels(&self.handfast, run)?;
+        let as_child = self.handfast.parent().map(|parent| self.handfast.with_parent(&parent));
+        let link = &as_child.as_ref().unwrap_or(&self.handfast).link;
         let send = |gid| {
             let body = Some(body_with_gid(&run, gid));
-            self.handfast.link.call_within(Method::POST, path.clone(), body, patience)
+            link.call_within(Method::POST, path.clone(), body, patience)
         };
         let (gid, call) = self.handfast.send_named(run.gid.as_deref(), false, send).await;
         self.handfast.outcome_of(&gid, call)

@@ -8,8 +8,8 @@ use tokio::task::futures::TaskLocalFuture;
 
 use super::strings;
 use crate::{
-    Value, path_segment,
-    wire::{Branch, Call, Labels, RunSaga},
+    Handfast, Value, path_segment,
+    wire::{Branch, Call, Labels, RunSaga, header},
 };
 
 /// Names may come from users, so the set of them needs a bound.
@@ -20,6 +20,35 @@ static WARNED_SAGAS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 tokio::task_local! {
     /// It is set while the code of a block or of a joined request runs.
     static IN_BLOCK: ();
+    /// The gid of the run whose step runs.
+    static PARENT: Option<String>;
+}
+
+/// Runs a step of the run `gid`, which becomes the parent of the sagas that it starts.
+#[cfg(feature = "worker")]
+pub(crate) fn as_parent<F: Future>(
+    gid: Option<String>,
+    function: F,
+) -> TaskLocalFuture<Option<String>, F> {
+    PARENT.scope(gid, function)
+}
+
+impl Handfast {
+    /// The same client for the work of a step of the transaction `gid`. A bulk restart leaves the
+    /// sagas that it starts to that parent. Inside a worker's function, this is not needed.
+    pub fn with_parent(&self, gid: &str) -> Self {
+        let mut client = self.clone();
+        if let Ok(value) = gid.try_into() {
+            client.link.headers.insert(header::PARENT, value);
+        }
+        client
+    }
+
+    /// The parent of the sagas that this client starts now.
+    pub(crate) fn parent(&self) -> Option<String> {
+        let given = self.link.headers.get(header::PARENT).and_then(|it| it.to_str().ok());
+        given.map(String::from).or_else(|| PARENT.try_with(Clone::clone).ok().flatten())
+    }
 }
 
 /// A branch of a definition that starts `saga` after the decision to commit. `run` needs a gid, and

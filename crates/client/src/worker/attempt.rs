@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     Handfast,
+    transactions::start::as_parent,
     wire::{BranchKind, whole_ms},
 };
 
@@ -157,15 +158,26 @@ impl Attempt {
         undo.as_ref().filter(|_| self.is_undo()).unwrap_or(act)
     }
 
+    /// Whether a restart of the run would make this call again, unlike an undo or a delivery.
+    fn is_do_of_step(&self) -> bool {
+        let is_step = self.saga.branches[self.branch_index].branch.kind == Some(BranchKind::Step);
+        is_step && !self.is_undo()
+    }
+
     /// Whether only the lease keeps this call apart from its undo.
     fn is_external_step(&self) -> bool {
-        let is_step = self.saga.branches[self.branch_index].branch.kind == Some(BranchKind::Step);
-        is_step && !self.is_undo() && self.functions().install_barrier.is_none()
+        self.is_do_of_step() && self.functions().barrier_table.is_none()
+    }
+
+    /// The parent of the sagas that the function starts.
+    pub fn parent(&self) -> Option<&str> {
+        self.is_do_of_step().then_some(&self.call.gid)
     }
 
     /// Runs the function until it ends, or is cancelled. Its future is dropped when this returns.
     async fn run(self: &Arc<Self>, lease: Duration) -> Result<String, Failure> {
         let function = async { (self.function().start)(Arc::clone(self)).await };
+        let function = as_parent(self.parent().map(String::from), function);
         let mut ended = pin!(async {
             tokio::select! {
                 biased;
@@ -208,6 +220,8 @@ impl Attempt {
                 WorkerResult { retry_after_ms: Some(whole_ms(after)), ..self.failed(*exception) }
             }
         };
+        result.given_back = result.outcome == WorkerOutcome::Failed
+            && self.cancel.reason() == Some(Cancellation::WorkerStopped);
         result.needs_undo |= has_begun_external_step && lease != LeaseState::Renewed;
         result
     }

@@ -146,9 +146,12 @@ impl<I> Context<I> {
         headers.find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
     }
 
-    /// The worker's client, which continues the trace of this call.
+    /// The worker's client, which continues the trace of this call. The sagas that a step starts
+    /// with it have this run as their parent, also from another task.
     pub fn handfast(&self) -> Handfast {
         let client = &self.attempt.client;
+        let client =
+            self.attempt.parent().map_or_else(|| client.clone(), |it| client.with_parent(it));
         self.header("traceparent").map_or_else(|| client.clone(), |it| client.with_traceparent(it))
     }
 

@@ -14,8 +14,10 @@ pub(super) mod tokio_postgres;
 use std::{marker::PhantomData, sync::Arc};
 
 use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+pub(super) use self::driver::{BarrierTable, RowKey};
 use self::driver::{Driver, Work};
 use super::{
     Context, Data, Failure,
@@ -38,9 +40,7 @@ const CREATE_IN_POSTGRES: &str = concat!(
     include_str!("../barrier/schema/postgres.sql"),
 );
 
-/// Creates the barrier's table if it is missing.
-pub(super) type InstallBarrier =
-    Arc<dyn Fn() -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>;
+pub(super) type SharedBarrierTable = Arc<dyn BarrierTable>;
 
 /// The database of [transaction steps](super::Saga::transaction): a pool of sqlx for PostgreSQL,
 /// MySQL or SQLite, or a `PostgresPool` over tokio-postgres. Each needs its feature of the barrier.
@@ -88,12 +88,33 @@ where
 
 /// Not for users: these cannot be named outside of this crate.
 mod driver {
-    use super::{Arc, Attempt, BoxFuture, Failure, Running, barrier};
+    use super::{Arc, Attempt, BoxFuture, Deserialize, Failure, Running, Serialize, barrier};
 
-    pub trait Driver: Clone + Send + Sync + 'static {
+    /// The key of a row in the barrier's table.
+    #[derive(Clone, Serialize, Deserialize)]
+    pub struct RowKey {
+        pub gid: String,
+        pub branch: String,
+    }
+
+    /// The barrier's table in one database.
+    pub trait BarrierTable: Send + Sync + 'static {
+        /// The same for all clones of one pool.
+        fn pool_id(&self) -> usize;
+
+        /// Creates the table if it is missing.
+        fn install(&self) -> BoxFuture<'_, Result<(), Failure>>;
+
+        /// The first rows whose gid comes after this one.
+        fn keys_after(&self, gid: String, most: i64)
+        -> BoxFuture<'_, Result<Vec<RowKey>, Failure>>;
+
+        /// Deletes rows in one transaction.
+        fn remove(&self, rows: Vec<RowKey>) -> BoxFuture<'_, Result<(), Failure>>;
+    }
+
+    pub trait Driver: BarrierTable + Clone {
         type Connection: barrier::Connection + 'static;
-
-        fn install_barrier(self) -> BoxFuture<'static, Result<(), Failure>>;
 
         /// Runs the work behind the barrier, and commits.
         fn run(
@@ -176,9 +197,8 @@ where
     })
 }
 
-pub(super) fn installer(database: &impl Database) -> InstallBarrier {
-    let database = database.clone();
-    Arc::new(move || database.clone().install_barrier())
+pub(super) fn table_in(database: &impl Database) -> SharedBarrierTable {
+    Arc::new(database.clone())
 }
 
 /// Runs the work if the barrier allows it. After an error, the transaction must be rolled back.

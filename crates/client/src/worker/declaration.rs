@@ -8,7 +8,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use serde_json::json;
 
-use super::{Failure, attempt::Attempt, database::InstallBarrier, held::LEASES_MAX};
+use super::{Failure, attempt::Attempt, database::SharedBarrierTable, held::LEASES_MAX};
 use crate::{
     Error, Value,
     wire::{Branch, BranchKind, Call, Definition, OnExhausted, StepLimit, StepOptions},
@@ -43,7 +43,7 @@ pub(super) struct StepFunctions {
     pub undo: Option<Function>,
     pub needs: Vec<Need>,
     /// `None` if the functions do not run behind the barrier.
-    pub install_barrier: Option<InstallBarrier>,
+    pub barrier_table: Option<SharedBarrierTable>,
     pub timeout_ms: Option<u64>,
     pub undo_timeout_ms: Option<u64>,
     pub concurrency: Option<usize>,
@@ -116,12 +116,17 @@ impl Declaration {
         branch.kind == Some(BranchKind::Step) && of_step.or(of_saga) == Some(OnExhausted::Pause)
     }
 
-    pub fn add(&mut self, branch: Branch, act: Function, install_barrier: Option<InstallBarrier>) {
+    pub fn add(
+        &mut self,
+        branch: Branch,
+        act: Function,
+        barrier_table: Option<SharedBarrierTable>,
+    ) {
         let functions = StepFunctions {
             act,
             undo: None,
             needs: Vec::new(),
-            install_barrier,
+            barrier_table,
             timeout_ms: None,
             undo_timeout_ms: None,
             concurrency: None,
@@ -194,7 +199,7 @@ impl Declaration {
         if functions.undo.is_none() {
             return branch;
         }
-        if functions.install_barrier.is_none() {
+        if functions.barrier_table.is_none() {
             // No barrier keeps the output, so the node sends it.
             body["output"] = output_template(&branch.name, true);
         }

@@ -61,13 +61,20 @@ pub struct WorkerBuilder {
     sagas: Vec<Arc<Declaration>>,
     concurrency: usize,
     grace: Option<Duration>,
+    remove_rows_after: Option<Duration>,
 }
 
 impl Handfast {
     /// A worker, which runs the functions of [sagas in code](crate::worker).
     pub fn worker(&self) -> WorkerBuilder {
         let client = self.clone();
-        WorkerBuilder { client, sagas: Vec::new(), concurrency: CONCURRENCY, grace: None }
+        WorkerBuilder {
+            client,
+            sagas: Vec::new(),
+            concurrency: CONCURRENCY,
+            grace: None,
+            remove_rows_after: None,
+        }
     }
 }
 
@@ -88,6 +95,14 @@ impl WorkerBuilder {
     /// default there is no limit but their timeouts.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
+        self
+    }
+
+    /// Removes the barrier's rows of this worker's transaction steps, which hold their outputs,
+    /// this long after their run has ended. It must be at most half of the node's `retention_ms`,
+    /// and should be longer than the time between two backups of the node. By default rows stay.
+    pub fn remove_barrier_rows_after(mut self, after: Duration) -> Self {
+        self.remove_rows_after = Some(after);
         self
     }
 
@@ -172,7 +187,13 @@ impl WorkerBuilder {
         self.check().map_err(Error::Setup)?;
         // The node stores the versions of a saga in ascending order.
         self.sagas.sort_by_key(|saga| saga.settings.version);
-        Ok(Poller::new(self.client, self.sagas, self.concurrency, self.grace))
+        Ok(Poller::new(
+            self.client,
+            self.sagas,
+            self.concurrency,
+            self.grace,
+            self.remove_rows_after,
+        ))
     }
 
     fn check(&self) -> Result<(), String> {

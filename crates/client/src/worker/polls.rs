@@ -11,6 +11,7 @@ use std::{
 };
 
 use hyper::Method;
+use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
     sync::watch,
@@ -23,6 +24,7 @@ use super::{
     declaration::Declaration,
     failure::exception,
     held::HeldCalls,
+    old_rows,
     protocol::{NewerFields, WorkerCall, WorkerOrders, WorkerOutcome, WorkerPoll, WorkerResult},
 };
 use crate::{
@@ -67,16 +69,15 @@ pub(super) struct Poller {
     /// The user's client.
     pub client: Handfast,
     pub grace: Option<Duration>,
+    remove_rows_after: Option<Duration>,
     phase: watch::Sender<Phase>,
     /// Only the worker's thread may use it.
     own_link: Link,
     /// The runtime of the functions.
     runtime: Handle,
     is_node_away: AtomicBool,
-    /// Whether the node's last response has allowed the names of functions in results.
-    sends_function_names: AtomicBool,
-    /// Whether the node's last response has allowed `retry_after_ms` in results.
-    sends_retry_after: AtomicBool,
+    /// The fields of results that the node's last response has allowed.
+    allowed_fields: Mutex<NewerFields>,
     /// Whether no response can bring a call any more.
     has_taken_last: AtomicBool,
 }
@@ -87,6 +88,7 @@ impl Poller {
         sagas: Vec<Arc<Declaration>>,
         concurrency: usize,
         grace: Option<Duration>,
+        remove_rows_after: Option<Duration>,
     ) -> Self {
         let transport = client.link.transport.with_own_connections();
         Self {
@@ -96,11 +98,11 @@ impl Poller {
             own_link: Link { transport, ..client.link.clone() },
             client,
             grace,
+            remove_rows_after,
             phase: watch::Sender::new(Phase::Taking),
             runtime: Handle::current(),
             is_node_away: false.into(),
-            sends_function_names: false.into(),
-            sends_retry_after: false.into(),
+            allowed_fields: Mutex::default(),
             has_taken_last: false.into(),
         }
     }
@@ -131,7 +133,11 @@ impl Poller {
     }
 
     /// Works until the worker has stopped, or cannot go on.
-    pub async fn work(&self) -> Result<(), WorkerError> {
+    pub async fn work(self: &Arc<Self>) -> Result<(), WorkerError> {
+        if let Some(after) = self.remove_rows_after {
+            // The pools of the steps' databases belong to that runtime.
+            self.runtime.spawn(old_rows::keep_removing(Arc::clone(self), after));
+        }
         let mut has_lost_runtime = false;
         let ended = tokio::select! {
             error = self.take_calls() => Err(error),
@@ -195,8 +201,11 @@ impl Poller {
         match self.own_link.parsed::<WorkerOrders>(call) {
             Ok(orders) => {
                 self.calls.obey_stops(&orders);
-                self.sends_function_names.store(orders.takes_function_names, Relaxed);
-                self.sends_retry_after.store(orders.takes_retry_after, Relaxed);
+                *self.allowed_fields.lock() = NewerFields {
+                    function: orders.takes_function_names,
+                    retry_after: orders.takes_retry_after,
+                    given_back: orders.takes_given_back,
+                };
                 if self.is_node_away.swap(false, Relaxed) {
                     tracing::info!("the worker has reached the node");
                 }
@@ -264,10 +273,7 @@ impl Poller {
 
     async fn send_results(&self, results: &[WorkerResult]) -> Call {
         let stopping = self.phase() > Phase::Taking;
-        let mut takes = NewerFields {
-            function: self.sends_function_names.load(Relaxed),
-            retry_after: self.sends_retry_after.load(Relaxed),
-        };
+        let mut takes = *self.allowed_fields.lock();
         loop {
             let results = results.iter().map(|result| result.for_node(takes)).collect();
             let mut poll = WorkerPoll { results, stopping, ..WorkerPoll::default() };

@@ -35,6 +35,8 @@ pub(super) struct WorkerResult {
     pub function: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry_after_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Not::not")]
+    pub given_back: bool,
 }
 
 /// Which fields of a result a node takes, of those that an older node refuses.
@@ -42,6 +44,7 @@ pub(super) struct WorkerResult {
 pub(super) struct NewerFields {
     pub function: bool,
     pub retry_after: bool,
+    pub given_back: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize)]
@@ -71,6 +74,8 @@ pub(super) struct WorkerOrders {
     pub takes_function_names: bool,
     #[serde(default)]
     pub takes_retry_after: bool,
+    #[serde(default)]
+    pub takes_given_back: bool,
 }
 
 #[derive(Deserialize)]
@@ -115,12 +120,13 @@ impl WorkerResult {
             exception: None,
             function: None,
             retry_after_ms: None,
+            given_back: false,
         }
     }
 
     /// Whether it has a field that an older node refuses.
     pub fn has_newer_field(&self) -> bool {
-        self.function.is_some() || self.retry_after_ms.is_some()
+        self.function.is_some() || self.retry_after_ms.is_some() || self.given_back
     }
 
     /// A copy with only those newer fields that a node takes.
@@ -128,6 +134,7 @@ impl WorkerResult {
         Self {
             function: self.function.filter(|_| takes.function),
             retry_after_ms: self.retry_after_ms.filter(|_| takes.retry_after),
+            given_back: self.given_back && takes.given_back,
             ..self.clone()
         }
     }

@@ -141,8 +141,8 @@ async fn warn_of_other_versions(hf: &Handfast, stored: &[SagaLine], own: &[Defin
 async fn install_barriers(saga: &Declaration) -> Result<(), WorkerError> {
     for declared in &saga.branches {
         let functions = declared.functions.as_ref();
-        let Some(install) = functions.and_then(|it| it.install_barrier.as_ref()) else { continue };
-        install().await.map_err(|failure| WorkerError::Barrier {
+        let Some(table) = functions.and_then(|it| it.barrier_table.as_ref()) else { continue };
+        table.install().await.map_err(|failure| WorkerError::Barrier {
             step: format!("{}/{}", saga.label(), declared.branch.name),
             why: failure.to_string(),
         })?;

@@ -4,7 +4,7 @@ use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
 use super::{
     Connection, Context, Data, Database, Failure, Output, SendFunction, Step,
-    database::{self, InstallBarrier},
+    database::{self, SharedBarrierTable},
     declaration::{Declaration, DeclaredBranch, Function},
     kind,
 };
@@ -202,11 +202,11 @@ impl<I> Saga<I> {
         &mut self,
         (name, role): (&'static str, Role),
         act: Function,
-        install_barrier: Option<InstallBarrier>,
+        barrier_table: Option<SharedBarrierTable>,
         kind: K,
     ) -> Step<'_, I, O, K> {
         let declaration = self.declared();
-        declaration.add(role.branch(name), act, install_barrier);
+        declaration.add(role.branch(name), act, barrier_table);
         Step::last_of(declaration, name, kind)
     }
 
@@ -252,7 +252,7 @@ impl<I: Data> Saga<I> {
     {
         let act = database::act(database, function);
         let kind = kind::Transaction(database.clone());
-        self.add((name, Role::Step), act, Some(database::installer(database)), kind)
+        self.add((name, Role::Step), act, Some(database::table_in(database)), kind)
     }
 
     /// Adds a function that runs after the run has committed, at least once.
@@ -296,8 +296,8 @@ impl<I: Data> Saga<I> {
         F: for<'t> SendFunction<(Context<I>, Connection<'t, D>), ()>,
         F: Clone + Send + Sync + 'static,
     {
-        let (act, install) = (database::act(database, function), database::installer(database));
-        self.add((name, Role::AfterCommit), act, Some(install), kind::Delivery)
+        let (act, table) = (database::act(database, function), database::table_in(database));
+        self.add((name, Role::AfterCommit), act, Some(table), kind::Delivery)
     }
 
     /// As [`after_abort`](Self::after_abort), in a [transaction](Self::transaction): the function
@@ -314,8 +314,8 @@ impl<I: Data> Saga<I> {
         F: for<'t> SendFunction<(Context<I>, Connection<'t, D>), ()>,
         F: Clone + Send + Sync + 'static,
     {
-        let (act, install) = (database::act(database, function), database::installer(database));
-        self.add((name, Role::AfterAbort), act, Some(install), kind::Delivery)
+        let (act, table) = (database::act(database, function), database::table_in(database));
+        self.add((name, Role::AfterAbort), act, Some(table), kind::Delivery)
     }
 }
 

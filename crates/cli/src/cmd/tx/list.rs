@@ -1,5 +1,7 @@
 //! `handfast tx ls`.
 
+use std::collections::HashSet;
+
 use handfast_client::{
     Handfast,
     wire::{self, CurrentStep, ListedTransaction, StuckAt, TransactionList},
@@ -66,6 +68,8 @@ async fn pages(
     let (filter, selection) = filter.into_parts();
     let mut filter = selection.with(filter);
     let mut all = TransactionList::default();
+    let mut listed = HashSet::new();
+    let mut recheck = None;
     loop {
         let have = u32::try_from(all.transactions.len()).unwrap_or(u32::MAX);
         let missing = wanted.map_or(PAGE, |wanted| wanted.saturating_sub(have));
@@ -74,13 +78,16 @@ async fn pages(
         }
         filter.limit = Some(missing.min(PAGE));
         let page = hf.find(&filter).await?;
-        all.transactions.extend(page.transactions);
+        let lines = page.transactions.into_iter();
+        all.transactions.extend(lines.filter(|line| listed.insert(line.gid.clone())));
+        recheck = recheck.or(page.recheck);
         all.unchecked.extend(page.unchecked);
         all.unchecked.dedup();
         all.next = page.next;
-        match &all.next {
-            Some(next) => filter.after = Some(next.clone()),
-            None => return Ok(all),
+        // Transactions that have changed meanwhile have moved to the pages that were read before.
+        filter.after = all.next.clone().or_else(|| recheck.take());
+        if filter.after.is_none() {
+            return Ok(all);
         }
     }
 }

@@ -30,6 +30,7 @@ impl Word {
             Self::Rerun { .. } => "rerun",
             Self::Edit(_) => "edit",
             Self::Resolve { .. } => "resolve",
+            Self::Extend(_) => "extend",
         }
     }
 
@@ -40,6 +41,7 @@ impl Word {
             Self::Abort => BulkCommand::Abort(bulk),
             Self::Retry { .. } => BulkCommand::Retry(bulk),
             Self::Rerun { .. } => BulkCommand::Rerun(bulk),
+            Self::Extend(extend) => BulkCommand::Extend(bulk, extend.clone()),
             Self::Edit(branch) => {
                 let Bulk { filter, reason, dry_run } = bulk;
                 let branch = Branch::clone(branch);
@@ -96,7 +98,11 @@ async fn pages(
         let page = hf.command_all(&command, selection).await.map_err(|error| {
             let told = all.taken.len();
             if !is_dry && told > 0 {
-                output.talk(&format!("{told} had accepted it before this; repeating it is safe"));
+                let repeat = match word {
+                    Word::Extend(_) => "repeating it moves their deadlines again",
+                    _ => "repeating it is safe",
+                };
+                output.talk(&format!("{told} had accepted it before this; {repeat}"));
             }
             Failure::from(error)
         })?;

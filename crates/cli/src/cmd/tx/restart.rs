@@ -21,8 +21,8 @@ const AT_ONCE: usize = 16;
 const GID_IN_CODE: &str =
     "  Functions in code get the new gid; Handfast cannot see how they use it.\n";
 const SEVERAL_SAGAS: &str = "  Caution: these are runs of several sagas. If one has started \
-    another under a gid made from its own, restarting both does that work twice. Select only the \
-    starting saga with --saga.\n";
+    another without naming its parent, as from another thread or an SDK before 0.6.0, restarting \
+    both does that work twice. Then select only the starting saga with --saga.\n";
 
 pub async fn run(hf: &Handfast, args: Restart, output: &Output) -> Result<Exit, Failure> {
     let hf = hf.with_timeout(many::PATIENCE);
@@ -88,10 +88,13 @@ async fn restart_previewed(
     output: &Output,
 ) -> Result<BulkRestarted, Failure> {
     all.done.dry_run = false;
+    let mut careful = restart.clone();
+    careful.only_without_cautions = true;
+    let careful = &careful;
     let results = std::mem::take(&mut all.done.taken).into_iter().map(|gid| async move {
         // By its gid, the node also restarts a run that a filter would now leave out.
         let result = match hf.dry_restart(&gid, restart).await {
-            Ok(dry) if dry.cautions.is_empty() => hf.restart(&gid, restart).await,
+            Ok(dry) if dry.cautions.is_empty() => hf.restart(&gid, careful).await,
             other => other,
         };
         (gid, result)
@@ -283,9 +286,12 @@ fn meaning(word: &str) -> &str {
         "not_a_saga" => "it is not a run of a stored saga",
         "subscription" => "a subscription or a flow began it; use `handfast group retry`",
         "superseded" => "it has a later try",
-        "cancelled" => "its caller or an operator aborted it",
+        "cancelled" => "its caller or an operator cancelled it",
         "refused" => "it was refused for a business reason",
         "signalled" => "it took a signal, which a new try needs again",
+        "no_failed_step" => "no step is known to have failed; it may have waited in vain",
+        "has_parent" => "a step of another run started it; to restart both may do its work twice",
+        "before_restore" => "it is from before a restore, and a lost try of it may have committed",
         "announced" => "a delivery may have announced its abort",
         "step_without_undo" => "it may have done a step without an undo, which a new try repeats",
         "resolved" => "an operator declared how a compensation ended",

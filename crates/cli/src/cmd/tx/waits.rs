@@ -76,7 +76,7 @@ fn time_text(at_ms: u64) -> String {
     at.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
-fn json(flag: &str, given: Option<&str>) -> Result<RawJson, Failure> {
+pub(super) fn json(flag: &str, given: Option<&str>) -> Result<RawJson, Failure> {
     given.map_or_else(|| Ok(RawJson::default()), |given| file::given_exactly(flag, given))
 }
 

@@ -23,7 +23,8 @@ pub enum Word {
     Retry { branch: Option<String>, fresh_key: bool },
     Rerun { branch: Option<String> },
     Edit(Box<Branch>),
-    Resolve { branch: Option<String>, outcome: Outcome, anyway: bool },
+    Resolve { branch: Option<String>, outcome: Outcome, step_output: wire::RawJson, anyway: bool },
+    Extend(wire::Extend),
 }
 
 /// Sends the command, or shows what it would do.
@@ -51,8 +52,18 @@ pub async fn tell(
             return say_or_look(dry, said, looked, output).await;
         }
         Word::Edit(branch) => Command::Edit(wire::Edit { branch: *branch, reason }.into()),
-        Word::Resolve { branch, outcome, anyway } => {
+        Word::Extend(extend) => {
+            let (said, looked) = (hf.extend(gid, &extend), hf.dry_extend(gid, &extend));
+            return say_or_look(dry, said, looked, output).await;
+        }
+        Word::Resolve { branch, outcome, step_output, anyway } => {
             let resolve = Resolve { branch: branch.unwrap_or_default(), outcome, reason };
+            if !step_output.is_null() {
+                let mut resolve = wire::ResolveRequest::from(resolve);
+                resolve.output = step_output;
+                let said = hf.resolve_with(gid, &resolve);
+                return say_or_look(dry, said, hf.dry_resolve_with(gid, &resolve), output).await;
+            }
             if anyway {
                 let said = hf.resolve_anyway(gid, &resolve);
                 let looked = hf.dry_resolve_anyway(gid, &resolve);

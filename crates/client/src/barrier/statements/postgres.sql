@@ -21,3 +21,11 @@ UPDATE handfast_barrier SET begun = $1, begun_answer = $2, ended = $3, ended_ans
 DELETE FROM handfast_barrier WHERE (gid, branch) IN
     (SELECT gid, branch FROM handfast_barrier WHERE seen_ms < $1
     ORDER BY seen_ms LIMIT $2 FOR UPDATE SKIP LOCKED) RETURNING calls;
+
+-- name: keys_after
+-- Parameters: a gid, the most rows. A worker asks the node which of these rows it may remove.
+SELECT gid, branch FROM handfast_barrier WHERE gid > $1 ORDER BY gid, branch LIMIT $2;
+
+-- name: remove
+-- Parameters: gid, branch.
+DELETE FROM handfast_barrier WHERE gid = $1 AND branch = $2;

@@ -20,3 +20,11 @@ UPDATE handfast_barrier SET begun = ?, begun_answer = ?, ended = ?, ended_answer
 -- Parameters: a time in ms, the most rows.
 DELETE FROM handfast_barrier WHERE rowid IN
     (SELECT rowid FROM handfast_barrier WHERE seen_ms < ? ORDER BY seen_ms LIMIT ?);
+
+-- name: keys_after
+-- Parameters: a gid, the most rows. A worker asks the node which of these rows it may remove.
+SELECT gid, branch FROM handfast_barrier WHERE gid > ? ORDER BY gid, branch LIMIT ?;
+
+-- name: remove
+-- Parameters: gid, branch.
+DELETE FROM handfast_barrier WHERE gid = ? AND branch = ?;

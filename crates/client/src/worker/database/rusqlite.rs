@@ -6,15 +6,16 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use futures_util::future::BoxFuture;
 use rusqlite::{Connection, TransactionBehavior};
 use tokio::task::spawn_blocking;
 
 use super::{
-    Attempt, Context, Data, Failure, Function, InstallBarrier, Running, Work, behind_barrier,
+    Attempt, BarrierTable, Context, Data, Failure, Function, RowKey, Running, Work, behind_barrier,
     read_own_output, result_of,
 };
 use crate::{
-    barrier::{self, Dialect, blocking},
+    barrier::{self, Dialect, blocking, sql::SQLITE},
     worker::{Saga, Step, kind, saga::Role},
 };
 
@@ -41,7 +42,7 @@ impl<I: Data> Saga<I> {
             run(Arc::clone(&shared), attempt, work)
         });
         let kind = kind::Blocking(Arc::clone(connection));
-        self.add((name, Role::Step), act, Some(installer(Arc::clone(connection))), kind)
+        self.add((name, Role::Step), act, Some(Arc::new(Arc::clone(connection))), kind)
     }
 }
 
@@ -105,12 +106,36 @@ fn run(
     Box::pin(async move { attempt.cancel.defer_during(transaction).await })
 }
 
-fn installer(shared: SharedConnection) -> InstallBarrier {
-    Arc::new(move || {
-        Box::pin(with_connection(Arc::clone(&shared), |connection| {
+impl BarrierTable for SharedConnection {
+    fn pool_id(&self) -> usize {
+        Arc::as_ptr(self).addr()
+    }
+
+    fn install(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(with_connection(Arc::clone(self), |connection| {
             Ok(connection.execute_batch(barrier::schema(Dialect::Sqlite))?)
         }))
-    })
+    }
+
+    fn keys_after(&self, gid: String, most: i64) -> BoxFuture<'_, Result<Vec<RowKey>, Failure>> {
+        Box::pin(with_connection(Arc::clone(self), move |connection| {
+            let mut select = connection.prepare(SQLITE.keys_after)?;
+            let keys = select.query_map((gid, most), |row| {
+                Ok(RowKey { gid: row.get(0)?, branch: row.get(1)? })
+            })?;
+            Ok(keys.collect::<Result<_, _>>()?)
+        }))
+    }
+
+    fn remove(&self, rows: Vec<RowKey>) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(with_connection(Arc::clone(self), move |connection| {
+            let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+            for RowKey { gid, branch } in rows {
+                tx.execute(SQLITE.remove, (gid, branch))?;
+            }
+            Ok(tx.commit()?)
+        }))
+    }
 }
 
 async fn with_connection<T: Send + 'static>(

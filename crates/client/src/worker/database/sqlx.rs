@@ -3,17 +3,23 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use sqlx::{Connection as _, Executor, raw_sql};
+use sqlx::{Connection as _, Executor, Row as _, query, raw_sql};
 
-use super::{Attempt, Driver, Failure, PROBE_TABLE, Running, Work, behind_barrier, result_of};
+use super::{
+    Attempt, BarrierTable, Driver, Failure, PROBE_TABLE, RowKey, Running, Work, behind_barrier,
+    result_of,
+};
+use crate::barrier::sql;
 
 /// A macro, because the compiler knows only for a concrete driver that its futures can be sent.
 macro_rules! driver {
-    ($database:ty, $create_table:expr, $begin:expr) => {
-        impl Driver for sqlx::Pool<$database> {
-            type Connection = <$database as sqlx::Database>::Connection;
+    ($database:ty, $create_table:expr, $begin:expr, $sql:expr) => {
+        impl BarrierTable for sqlx::Pool<$database> {
+            fn pool_id(&self) -> usize {
+                std::ptr::from_ref(self.options()).addr()
+            }
 
-            fn install_barrier(self) -> BoxFuture<'static, Result<(), Failure>> {
+            fn install(&self) -> BoxFuture<'_, Result<(), Failure>> {
                 Box::pin(async move {
                     let mut connection = self.acquire().await?;
                     let mut result = Ok(());
@@ -28,6 +34,36 @@ macro_rules! driver {
                     result
                 })
             }
+
+            fn keys_after(
+                &self,
+                gid: String,
+                most: i64,
+            ) -> BoxFuture<'_, Result<Vec<RowKey>, Failure>> {
+                Box::pin(async move {
+                    let mut keys = Vec::new();
+                    for row in query($sql.keys_after).bind(gid).bind(most).fetch_all(self).await? {
+                        // MySQL calls a text with a binary collation binary.
+                        let text = |column: usize| row.try_get_unchecked::<String, _>(column);
+                        keys.push(RowKey { gid: text(0)?, branch: text(1)? });
+                    }
+                    Ok(keys)
+                })
+            }
+
+            fn remove(&self, rows: Vec<RowKey>) -> BoxFuture<'_, Result<(), Failure>> {
+                Box::pin(async move {
+                    let mut tx = self.begin_with($begin).await?;
+                    for RowKey { gid, branch } in rows {
+                        query($sql.remove).bind(gid).bind(branch).execute(&mut *tx).await?;
+                    }
+                    Ok(tx.commit().await?)
+                })
+            }
+        }
+
+        impl Driver for sqlx::Pool<$database> {
+            type Connection = <$database as sqlx::Database>::Connection;
 
             fn run(
                 self,
@@ -48,8 +84,13 @@ macro_rules! driver {
 }
 
 #[cfg(feature = "barrier-sqlx-postgres")]
-driver!(sqlx::Postgres, super::CREATE_IN_POSTGRES, "BEGIN");
+driver!(sqlx::Postgres, super::CREATE_IN_POSTGRES, "BEGIN", sql::POSTGRES);
 #[cfg(feature = "barrier-sqlx-mysql")]
-driver!(sqlx::MySql, crate::barrier::schema(crate::barrier::Dialect::Mysql), "BEGIN");
+driver!(sqlx::MySql, crate::barrier::schema(crate::barrier::Dialect::Mysql), "BEGIN", sql::MYSQL);
 #[cfg(feature = "barrier-sqlx-sqlite")]
-driver!(sqlx::Sqlite, crate::barrier::schema(crate::barrier::Dialect::Sqlite), "BEGIN IMMEDIATE");
+driver!(
+    sqlx::Sqlite,
+    crate::barrier::schema(crate::barrier::Dialect::Sqlite),
+    "BEGIN IMMEDIATE",
+    sql::SQLITE
+);

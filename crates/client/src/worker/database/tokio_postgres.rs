@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use tokio_postgres::Client;
+use tokio_postgres::{Client, types::Type};
 
 use super::{
-    Attempt, CREATE_IN_POSTGRES, Driver, Failure, PROBE_TABLE, Running, Work, behind_barrier,
-    result_of,
+    Attempt, BarrierTable, CREATE_IN_POSTGRES, Driver, Failure, PROBE_TABLE, RowKey, Running, Work,
+    behind_barrier, result_of,
 };
+use crate::barrier::sql::POSTGRES;
 
 type Checkout = BoxFuture<'static, Result<Box<dyn PooledClient>, Failure>>;
 
@@ -47,10 +48,12 @@ impl<C: Send> PooledClient for (C, fn(&mut C) -> &mut Client) {
     }
 }
 
-impl Driver for PostgresPool {
-    type Connection = Client;
+impl BarrierTable for PostgresPool {
+    fn pool_id(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
 
-    fn install_barrier(self) -> BoxFuture<'static, Result<(), Failure>> {
+    fn install(&self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
             let mut connection = (self.0)().await?;
             let client = connection.client();
@@ -62,6 +65,32 @@ impl Driver for PostgresPool {
             Ok(client.batch_execute(PROBE_TABLE).await.or(created)?)
         })
     }
+
+    fn keys_after(&self, gid: String, most: i64) -> BoxFuture<'_, Result<Vec<RowKey>, Failure>> {
+        Box::pin(async move {
+            let mut connection = (self.0)().await?;
+            let client = connection.client();
+            let rows = client
+                .query_typed(POSTGRES.keys_after, &[(&gid, Type::TEXT), (&most, Type::INT8)])
+                .await?;
+            Ok(rows.iter().map(|row| RowKey { gid: row.get(0), branch: row.get(1) }).collect())
+        })
+    }
+
+    fn remove(&self, rows: Vec<RowKey>) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            let mut connection = (self.0)().await?;
+            let tx = connection.client().transaction().await?;
+            for RowKey { gid, branch } in &rows {
+                tx.query_typed(POSTGRES.remove, &[(gid, Type::TEXT), (branch, Type::TEXT)]).await?;
+            }
+            Ok(tx.commit().await?)
+        })
+    }
+}
+
+impl Driver for PostgresPool {
+    type Connection = Client;
 
     fn run(self, attempt: Arc<Attempt>, work: Box<dyn Work<Client>>) -> Running<'static> {
         Box::pin(async move {

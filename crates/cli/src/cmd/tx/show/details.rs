@@ -36,6 +36,9 @@ pub fn lines(t: &TransactionView) -> String {
     if let Some(earlier) = &t.restart_of {
         let _ = writeln!(text, "  It is the restart of {earlier}.");
     }
+    if let Some(parent) = &t.parent {
+        let _ = writeln!(text, "  A step of {parent} has started it.");
+    }
     if !t.labels.is_empty() {
         let _ = writeln!(text, "  Labels: {}", labels_text(&t.labels));
     }

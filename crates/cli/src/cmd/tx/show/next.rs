@@ -280,7 +280,8 @@ fn stuck_branch(t: &TransactionView, b: &BranchView, now_ms: u64) -> String {
             if b.no_return || !t.past_no_return {
                 word(undone, resolve("--undone"));
             }
-            word(done, resolve("--done"));
+            let output = if !is_decided && is_output_used(t, b) { " --output '…'" } else { "" };
+            word(done, resolve(&format!("--done{output}")));
         }
         BranchKind::Deliver => {
             // Edit the whole branch, because a message is more than a method and a path.
@@ -304,9 +305,20 @@ fn stuck_branch(t: &TransactionView, b: &BranchView, now_ms: u64) -> String {
         }
     }
     if !is_decided && !t.past_no_return {
+        if t.deadline_at_ms.is_some() && t.saga.is_some() {
+            word("it needs more time", format!("extend {gid} --by 3d --reason '…'"));
+        }
         word("abort the whole transaction", format!("abort {gid} --reason '…'"));
     }
     why_stuck(b, now_ms) + &aligned(&words)
+}
+
+/// Whether a call of another branch names the step's output. The node makes the exact check.
+fn is_output_used(t: &TransactionView, step: &BranchView) -> bool {
+    let calls =
+        t.branches.iter().filter(|b| b.name != step.name).flat_map(|b| call_lines(&b.calls));
+    let uses = ["}}", "."].map(|end| format!("{{{{{}{end}", step.name));
+    calls.into_iter().any(|call| uses.iter().any(|template| call.contains(template)))
 }
 
 /// What an operator can declare about the items of a branch, each with its flags.
