@@ -31,6 +31,8 @@ BODIES = (
     "TakeSessionLease",
     "TransactionPage",
     # Sagas and workers
+    "EndedSteps",
+    "EndedStepsQuery",
     "RunSaga",
     "Saga",
     "SagaLine",

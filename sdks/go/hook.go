@@ -94,6 +94,7 @@ func (h *hookedCall) end(hookFailure error, logger *slog.Logger) error {
 func (w Work[T]) hooked() Work[T] {
 	return func(ctx context.Context, db T, call *ServiceCall) (output any, _ error) {
 		info := CallInfo{Step: call.Request.URL.Path, Verb: call.Kind}
+		ctx = call.asParent(ctx, call.Kind == "do" || call.Kind == "try")
 		err := call.around(ctx, info, func(ctx context.Context) (err error) {
 			output, err = w(ctx, db, call)
 			return err

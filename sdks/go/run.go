@@ -71,7 +71,7 @@ func (c *Client) runSaga(ctx context.Context, run SagaRun, header http.Header) (
 	if err != nil {
 		return Result{}, err
 	}
-	return c.run(ctx, run.path(), body, header, defaultStep)
+	return c.run(ctx, run.path(), body, withParent(ctx, header), defaultStep)
 }
 
 // runInWorkers waits until the context is done, once the request may have arrived.
@@ -81,13 +81,14 @@ func (c *Client) runInWorkers(ctx context.Context, run SagaRun) (Result, error) 
 	if err != nil {
 		return Result{}, err
 	}
-	gid, response := c.postNamed(ctx, run.path(), body, nil, defaultStep)
+	header := withParent(ctx, nil)
+	gid, response := c.postNamed(ctx, run.path(), body, header, defaultStep)
 	seen, err := outcomeOfStart(run.path(), gid, response)
 	// Polling cannot replace the response: the gid may belong to other work.
 	backoff := transport.Backoff{Next: 50 * time.Millisecond}
 	for err == nil && seen.view == nil && !isRefusal(response) && backoff.Wait(ctx) {
 		// The body has kept the gid of the first request.
-		_, response = c.postNamed(ctx, run.path(), body, nil, defaultStep)
+		_, response = c.postNamed(ctx, run.path(), body, header, defaultStep)
 		response.MayHaveArrived = true
 		seen, err = outcomeOfStart(run.path(), gid, response)
 	}
@@ -113,7 +114,7 @@ func (c *Client) startSaga(ctx context.Context, run SagaRun, header http.Header)
 	if err != nil {
 		return "", err
 	}
-	return c.start(ctx, run.path(), body, header, 0)
+	return c.start(ctx, run.path(), body, withParent(ctx, header), 0)
 }
 
 // Wait waits for a transaction's outcome, also while the node is away. When the context is done,

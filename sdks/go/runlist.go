@@ -1,6 +1,7 @@
 package handfast
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -69,11 +70,14 @@ type StepFailure struct {
 }
 
 // ListRuns yields the transactions that match, the newest first, and reads pages as it needs them.
+// Runs that change meanwhile come last, unless they have come already.
 // An error is the last item. It matches [ErrUnreachable] also if the list may lack runs, because a
 // node of the cluster is away.
 func (c *Client) ListRuns(ctx context.Context, filter RunFilter) iter.Seq2[RunSummary, error] {
 	return func(yield func(RunSummary, error) bool) {
 		var unchecked []string
+		var recheck string
+		isListed := map[string]bool{}
 		for query := filter.query(); ; {
 			var page wire.TransactionPage
 			path := "/v1/transactions?" + query.Encode()
@@ -82,11 +86,16 @@ func (c *Client) ListRuns(ctx context.Context, filter RunFilter) iter.Seq2[RunSu
 				return
 			}
 			for _, line := range page.Transactions {
-				if !yield(summaryOf(line), nil) {
+				if !isListed[line.GID] && !yield(summaryOf(line), nil) {
 					return
 				}
+				isListed[line.GID] = true
 			}
 			unchecked = append(unchecked, page.Unchecked...)
+			recheck = cmp.Or(recheck, page.Recheck)
+			if page.Next == "" {
+				page.Next, recheck = recheck, ""
+			}
 			if page.Next == "" {
 				break
 			}

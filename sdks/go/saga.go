@@ -108,7 +108,7 @@ type function struct {
 	// The limit of its dos in a worker, or 0.
 	concurrency int
 	// The database in which a worker keeps the barrier, or nil.
-	database interface{ installIfMissing(context.Context) error }
+	database barrierTable
 }
 
 // given returns the application's function for a kind of call, "do" or "undo".

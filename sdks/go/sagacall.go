@@ -38,6 +38,7 @@ func (f functions[In, Out, T]) invokeDo(
 	ctx context.Context, db T, call *SagaCall[In], received *ServiceCall,
 ) ([]byte, error) {
 	var output Out
+	ctx = received.asParent(ctx, f.isStep)
 	err := received.around(ctx, f.info("do"), func(ctx context.Context) (err error) {
 		output, err = f.do(ctx, db, call)
 		return err

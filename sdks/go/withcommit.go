@@ -80,6 +80,9 @@ func (w *WithCommit) startSaga(
 	if markedRoute != "" {
 		fields["marked_route"] = markedRoute
 	}
+	if parent := parentIn(ctx); parent != "" {
+		fields["parent"] = parent
+	}
 	if err := w.insert(ctx, "start", run.Name, fields); err != nil {
 		return RunHandle{}, err
 	}

@@ -55,6 +55,9 @@ type WorkerConfig struct {
 	Logger *slog.Logger
 	// HealthAddress is the HOST:PORT at which the worker serves /livez and /readyz, if it is set.
 	HealthAddress string
+	// RemoveBarrierRowsAfter is how long after a run's end the barrier keeps its steps' rows, which
+	// hold their outputs. It must be at most half of the node's `retention_ms`. By default they stay.
+	RemoveBarrierRowsAfter time.Duration
 }
 
 // Worker asks the node for the calls of sagas without a Resource, runs their functions, and reports
@@ -82,10 +85,8 @@ type Worker struct {
 	calls      heldCalls
 	isStarted  atomic.Bool
 	isNodeAway atomic.Bool
-	// Whether the node's last response has allowed the names of functions in results.
-	sendsFunctionNames atomic.Bool
-	// Whether the node's last response has allowed `retry_after_ms` in results.
-	sendsRetryAfter atomic.Bool
+	// The fields of results that the node's last response has allowed. It is nil before that.
+	allowedFields atomic.Pointer[newerFields]
 	// When the last renewal that got a response was sent.
 	renewedAt atomic.Pointer[time.Time]
 	leaseMs   atomic.Int64
@@ -129,6 +130,9 @@ func (w *Worker) logger() *slog.Logger { return cmp.Or(w.config.Logger, slog.Def
 func (w *Worker) checkSettings() error {
 	if w.config.Concurrency < 1 || w.config.Concurrency > leasesMax || w.config.Grace < 0 {
 		return mistake("a worker needs a Concurrency from 1 to %d, and a Grace from 0", leasesMax)
+	}
+	if w.config.RemoveBarrierRowsAfter < 0 {
+		return mistake("a worker's RemoveBarrierRowsAfter cannot be negative")
 	}
 	if len(w.sagas.all) == 0 {
 		return mistake("a worker needs at least one saga")
@@ -351,6 +355,9 @@ func (w *Worker) work() {
 	var helpers sync.WaitGroup
 	helpers.Go(func() { w.takeCalls(tookLast) })
 	helpers.Go(w.limitStop)
+	if w.config.RemoveBarrierRowsAfter > 0 {
+		helpers.Go(w.keepRemovingOldRows)
+	}
 	w.reportResults(tookLast)
 	w.endRequests(ErrWorkerStopped)
 	helpers.Wait()

@@ -53,6 +53,7 @@ func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
 		}
 		if failure != nil {
 			result.Function = reportedName(served.given(call.Verb))
+			result.GivenBack = errors.Is(context.Cause(ctx), ErrWorkerStopped)
 		}
 		result.Lease = call.Lease
 		result.NeedsUndo = result.NeedsUndo || mayBeLost || isLost

@@ -1,6 +1,7 @@
 package handfast
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"net/url"
@@ -42,8 +43,9 @@ func (w *Worker) ordersIn(response transport.Response) *wire.WorkerOrders {
 	if response.IsSuccess() && wire.Decode(response.Body, &orders) == nil && orders.Lease > 0 {
 		// A function that ends now must not see the renewal without the loss of its lease.
 		w.noteLosses(&orders)
-		w.sendsFunctionNames.Store(orders.TakesFunctionNames)
-		w.sendsRetryAfter.Store(orders.TakesRetryAfter)
+		w.allowedFields.Store(&newerFields{
+			orders.TakesFunctionNames, orders.TakesRetryAfter, orders.TakesGivenBack,
+		})
 		return &orders
 	}
 	if problem := response.Problem; problem != nil && isLasting(problemOf(problem)) {
@@ -189,32 +191,36 @@ func isReportRefused(response transport.Response) bool {
 
 func (w *Worker) sendResults(results []wire.WorkerResult) transport.Response {
 	poll := wire.WorkerPoll{Stopping: w.taking.Err() != nil}
-	poll.Results = resultsForNode(results, w.sendsFunctionNames.Load(), w.sendsRetryAfter.Load())
+	poll.Results = resultsForNode(results, *cmp.Or(w.allowedFields.Load(), &newerFields{}))
 	response := w.poll(w.requests, poll, transport.OneAttempt)
 	if !isReportRefused(response) || !slices.ContainsFunc(poll.Results, hasNewerField) {
 		return response
 	}
 	// An older node may have taken over since the last response.
-	poll.Results = resultsForNode(results, false, false)
+	poll.Results = resultsForNode(results, newerFields{})
 	return w.poll(w.requests, poll, transport.OneAttempt)
 }
 
 // hasNewerField reports whether an older node would refuse the result.
 func hasNewerField(result wire.WorkerResult) bool {
-	return result.Function != "" || result.RetryAfter != 0
+	return result.Function != "" || result.RetryAfter != 0 || result.GivenBack
 }
 
+// newerFields says which fields of a result a node takes, of those that an older node refuses.
+type newerFields struct{ function, retryAfter, givenBack bool }
+
 // resultsForNode returns a copy without the fields that the node does not take.
-func resultsForNode(
-	results []wire.WorkerResult, takesFunctionNames, takesRetryAfter bool,
-) []wire.WorkerResult {
+func resultsForNode(results []wire.WorkerResult, takes newerFields) []wire.WorkerResult {
 	results = slices.Clone(results)
 	for at := range results {
-		if !takesFunctionNames {
+		if !takes.function {
 			results[at].Function = ""
 		}
-		if !takesRetryAfter {
+		if !takes.retryAfter {
 			results[at].RetryAfter = 0
+		}
+		if !takes.givenBack {
+			results[at].GivenBack = false
 		}
 	}
 	return results

@@ -75,6 +75,9 @@ async def fall_sick(told: Json) -> None:
     if "await_run" in told:
         run = await done(client(60_000, False).get_run(told["await_run"]))
         await done(run.wait())
+    if "start_child" in told:
+        child = told["start_child"]
+        await done(client(60_000, False).start_saga(child["saga"], None, child["gid"]))
 
 
 def function(hook: str, place: Json, branch: Json) -> Any:
@@ -226,7 +229,10 @@ async def code_run(hf: Any, command: Json) -> Json:
 async def code_work(hf: Any, command: Json) -> Json:
     sagas = [declare(command, saga) for saga in command["sagas"]]
     database = sessions(command["database"])
-    WORKERS.append(hf.worker(*sagas, database=database, concurrency=command.get("concurrency")))
+    times = {"grace": "grace_ms", "remove_barrier_rows_after": "remove_rows_after_ms"}
+    options = {name: command[field] / 1000 for name, field in times.items() if field in command}
+    options["concurrency"] = command.get("concurrency")
+    WORKERS.append(hf.worker(*sagas, database=database, **options))
     await done(WORKERS[-1].start())
     return {"working": True}
 
@@ -236,5 +242,11 @@ async def code_stop(_hf: Any, _command: Json) -> Json:
     return {"working": False}
 
 
+async def code_list(hf: Any, command: Json) -> Json:
+    runs = hf.list_runs(saga=command["name"])
+    lines = [line async for line in runs] if IS_ASYNC else list(runs)
+    return {"gids": [line["gid"] for line in lines]}
+
+
 OPS = [code_definition, code_serve, code_register, code_start, code_run, code_work, code_stop]
-OPS += [code_with_commit]
+OPS += [code_with_commit, code_list]

@@ -74,12 +74,12 @@ func (p *pinned) Scan(ctx context.Context, sql string, args []any, into ...any) 
 }
 
 func (p *pinned) ScanAll(
-	ctx context.Context, sql string, read func(scan func(...any) error) error,
+	ctx context.Context, sql string, read func(scan func(...any) error) error, args ...any,
 ) error {
 	if err := p.BeginNow(ctx); err != nil {
 		return err
 	}
-	rows, err := p.real.Query(ctx, sql)
+	rows, err := p.real.Query(ctx, sql, args...)
 	if err != nil {
 		return err
 	}

@@ -62,6 +62,8 @@ export interface OutboxRequest {
 export interface Command {
   op: string;
   concurrency?: number;
+  grace_ms?: number;
+  remove_rows_after_ms?: number;
   stops?: string[];
   timeout_ms?: number;
   traceparent?: string;

@@ -57,6 +57,7 @@ interface Instruction {
   hang?: string;
   exit?: boolean;
   await_run?: string;
+  start_child?: { saga: string; gid: string };
   pause?: string;
   retry_later_ms?: number;
   refuse?: unknown;
@@ -78,6 +79,7 @@ function hooked(hf: Handfast, hook: string, about: object) {
     if (told.hang) await (await fetch(told.hang)).text();
     if (told.exit) process.exit(1);
     if (told.await_run) await hf.wait(told.await_run, { timeoutMs: Infinity });
+    if (told.start_child) await hf.startSaga(told.start_child.saga, { gid: told.start_child.gid });
     if (told.pause) await (await fetch(told.pause)).text();
     if (told.retry_later_ms !== undefined) throw new RetryLater(told.retry_later_ms);
     if ("refuse" in told) throw new Refusal(told.refuse);
@@ -185,7 +187,12 @@ export function code_run(hf: Handfast, command: Command): Promise<object> {
 }
 
 export async function code_work(hf: Handfast, command: Command): Promise<object> {
-  const options = { concurrency: command.concurrency, onError: () => undefined };
+  const options = {
+    concurrency: command.concurrency,
+    graceMs: command.grace_ms,
+    removeBarrierRowsAfterMs: command.remove_rows_after_ms,
+    onError: () => undefined,
+  };
   worker = await hf.worker(declare(hf, command).sagas, options).start();
   return { working: true };
 }
@@ -193,4 +200,10 @@ export async function code_work(hf: Handfast, command: Command): Promise<object>
 export async function code_stop(): Promise<object> {
   await worker?.stop();
   return { working: false };
+}
+
+export async function code_list(hf: Handfast, command: Command): Promise<object> {
+  const gids: string[] = [];
+  for await (const { gid } of hf.listRuns({ saga: command.name })) gids.push(gid);
+  return { gids };
 }

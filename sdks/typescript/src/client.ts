@@ -49,6 +49,7 @@ import {
   runTransaction,
 } from "./blocks/transaction.js";
 import { type ClientOptions, Transport, escape } from "./link/transport.js";
+import { parentHeader } from "./parent.js";
 import { type RetryOptions, runTries } from "./blocks/tries.js";
 import { type Started, started } from "./client/waiting.js";
 import type * as wire from "./wire.js";
@@ -387,7 +388,8 @@ export class Handfast {
     const { transport } = this;
     warnInsideBlock(typeof saga === "string" ? saga : saga.declaration.name);
     const declared = typeof saga === "string" ? undefined : saga.declaration;
-    const all = { ...options, headers: declared?.headers, direct: declared?.isInWorkers };
+    const headers = { ...declared?.headers, ...parentHeader() };
+    const all = { ...options, headers, direct: declared?.isInWorkers };
     const send = (name: string, run: wire.RunSaga) => {
       const path = `/v1/sagas/${escape(name)}:run`;
       const body = exactRequest(run, transport.strings);

@@ -174,6 +174,14 @@ export type AuditPage = {
 /** What came of a command. */
 export type AuditResult = "done" | "accepted" | "refused" | "unknown";
 
+/** The key of a row in the table `handfast_barrier`. */
+export type BarrierRow = {
+  /** The column `branch`. */
+  branch: string;
+  /** The column `gid`. */
+  gid: string;
+};
+
 /** The reason of a `:commit` or `:abort`. */
 export type Because = {
   /** Why the command is given. The reason of an abort is kept with the transaction. */
@@ -610,10 +618,7 @@ export type Bulk = {
 
 /** The result of a bulk command. */
 export type BulkDone = {
-  /**
-   * The transactions that were already committed, or aborted, as the command wants. They did not
-   * get it.
-   */
+  /** The transactions that were already committed, or aborted, as the command wants. */
   already?: Array<string>;
   /** Whether this was a dry run: nothing has changed. */
   dry_run?: boolean;
@@ -641,6 +646,20 @@ export type BulkEdit = {
   filter: ListFilter;
   /** Why; kept with the transactions. */
   reason: string;
+};
+
+/** Moves the deadlines of many runs. */
+export type BulkExtend = {
+  /** By how much, such as `3d`. */
+  by: string;
+  /** Only return what would happen, like `?dry_run=true`. */
+  dry_run?: boolean;
+  /** The transactions to which the command is given. */
+  filter: ListFilter;
+  /** As in `:extend` of one transaction. */
+  outlast_barriers?: boolean;
+  /** Why; kept with the transactions. */
+  reason?: string;
 };
 
 /** Declares how branches of many transactions ended. */
@@ -676,10 +695,7 @@ export type BulkRestart = {
 
 /** The result of a bulk restart. `already` has the runs that an earlier command has restarted. */
 export type BulkRestarted = {
-  /**
-   * The transactions that were already committed, or aborted, as the command wants. They did not
-   * get it.
-   */
+  /** The transactions that were already committed, or aborted, as the command wants. */
   already?: Array<string>;
   /** Whether this was a dry run: nothing has changed. */
   dry_run?: boolean;
@@ -687,8 +703,8 @@ export type BulkRestarted = {
   gid_uses?: Record<string, Array<string>>;
   /**
    * The gids that were left out, by cause: `not_a_saga`, `subscription`, `superseded`,
-   * `cancelled`, `refused`, `signalled`, `announced`, `step_without_undo`, `resolved` or
-   * `restarted_before`.
+   * `cancelled`, `refused`, `signalled`, `no_failed_step`, `has_parent`, `before_restore`,
+   * `announced`, `step_without_undo`, `resolved` or `restarted_before`.
    */
   left_out?: Record<string, Array<string>>;
   /** The value of the filter's `after` for the next page; absent when all are done. */
@@ -879,7 +895,7 @@ export type CommitTransaction = {
   reason?: string;
 };
 
-/** How hard it is to undo a step. Only `handfast saga lint` uses this. */
+/** How hard it is to undo a step. `handfast saga lint` and bulk restarts use this. */
 export type Compensation = "easy" | "hard" | "none";
 
 /** Ends a run. */
@@ -1182,6 +1198,25 @@ export type EndedKey = {
   expires_at_ms: number;
 };
 
+/** The rows that a worker may delete. */
+export type EndedSteps = {
+  /** Those of the request's rows whose runs have ended. */
+  rows: Array<BarrierRow>;
+};
+
+/** Asks which rows of a worker's barrier no call needs any more. */
+export type EndedStepsQuery = {
+  /**
+   * Only the steps of runs that ended at least this long ago. It must be at most half of the
+   * node's `retention_ms`, because the node cannot vouch for a run that it has forgotten.
+   */
+  ended_for_ms: number;
+  /** At most 200 rows. */
+  rows: Array<BarrierRow>;
+  /** The names of the worker's sagas, without versions. Only their functions are returned. */
+  sagas: Array<string>;
+};
+
 /** A condition of an append: a stream is as expected, or a query finds no event after a position. */
 export type EventCheck = StreamCheck | QueryCheck;
 
@@ -1242,6 +1277,19 @@ export type EventsDone = {
 
 /** How a stream must be. */
 export type Expect = "none" | "exists" | "any" | number;
+
+/** Moves the deadline of a run that is not decided. */
+export type Extend = {
+  /** By how much, such as `3d`. */
+  by: string;
+  /**
+   * Also if the deadline then is more than 7 days after the first one. Barriers keep a step's
+   * row for the first deadline, and an undo whose row is pruned undoes nothing.
+   */
+  outlast_barriers?: boolean;
+  /** Why; kept with the transaction. */
+  reason?: string;
+};
 
 /** A condition of an append that was not met. */
 export type FailedCheck = {
@@ -1836,6 +1884,8 @@ export type ListFilter = {
   label?: Array<string>;
   /** The maximum number of transactions on a page, 1 to 500; default 50. */
   limit?: number;
+  /** The order of the pages; `changed` by default. Bulk commands always go by `gid`. */
+  order?: ListOrder;
   /** Only transactions whose gid starts with this text. */
   prefix?: string;
   /**
@@ -1861,6 +1911,9 @@ export type ListFilter = {
    */
   waiting?: boolean;
 };
+
+/** The order of a list. */
+export type ListOrder = "changed" | "gid";
 
 /** The current state of a lock. */
 export type Lock = {
@@ -2636,6 +2689,11 @@ export type Resolve = {
   branch: string;
   /** How the branch ended, as the operator saw it: `committed` or `aborted`. */
   outcome: Outcome;
+  /**
+   * The output of a step that is declared done before the decision, in at most 64 KiB. It is
+   * needed if a later branch uses that output.
+   */
+  output?: RawJson;
   /** Why; kept with the transaction. */
   reason: string;
 };
@@ -2709,6 +2767,8 @@ export type Responses = {
 
 /** Runs an aborted saga again as its next try, with the same input and labels. */
 export type Restart = {
+  /** Refuse the restart if the run has a caution, as a bulk restart would leave it out. */
+  only_without_cautions?: boolean;
   /** Why; kept with the aborted run. */
   reason?: string;
   /** The version of the saga for the new try; that of the aborted run if absent. */
@@ -2723,7 +2783,8 @@ export type Restarted = {
   cancelled?: Array<string>;
   /**
    * Why a bulk restart would leave this run out: `cancelled`, `refused`, `signalled`,
-   * `announced`, `step_without_undo` or `resolved`.
+   * `no_failed_step`, `has_parent`, `before_restore`, `announced`, `step_without_undo` or
+   * `resolved`.
    */
   cautions?: Array<string>;
   /** Whether this was a dry run: nothing has changed. */
@@ -3725,6 +3786,8 @@ export type Transaction = {
   locks?: Array<string>;
   /** The outcome, as far as it is known. */
   outcome: Outcome;
+  /** The gid of the transaction whose step has started this run. Only a `GET` returns it. */
+  parent?: string;
   /** Whether its point of no return may have been done, so that nothing aborts it. */
   past_no_return?: boolean;
   /** Present while the run waits for its turn to begin. Its state is then `running`. */
@@ -3807,10 +3870,17 @@ export type TransactionLine = {
   waiting?: Array<Waiting>;
 };
 
-/** One page of a list, the newest first. */
+/** One page of a list. */
 export type TransactionPage = {
   /** The value of `after` for the next page; absent on the last page. */
   next?: string;
+  /**
+   * Present on the first of several pages in the order `changed`. A transaction that changes
+   * moves to the top of that order, so later pages may lack it. After the last page, pass this
+   * as `after`: those pages have the transactions that existed at the first page, and have
+   * changed since. Some of them have been listed before.
+   */
+  recheck?: string;
   /** The transactions. There may be fewer than `limit`, or none, although other pages follow. */
   transactions: Array<TransactionLine>;
   /** What this page may lack, because a node of the cluster is away. Absent if it lacks nothing. */
@@ -3985,12 +4055,22 @@ export type WorkerOrders = {
   calls: Array<WorkerCall>;
   /** A lease ends so long after its last renewal. */
   lease_ms: number;
+  /**
+   * The worker's leases that `running` lacks. Their calls are in a response that it has not
+   * read, for example because a function blocks its event loop.
+   */
+  other_leases?: Array<string>;
   /** The leases of results that could not be taken now. All other results are settled. */
   send_again: Array<string>;
   /** The running functions that should stop. */
   stop: Array<WorkerStop>;
   /** Whether results may have `function`. Older nodes refuse that field. */
   takes_function_names?: boolean;
+  /**
+   * Whether results may have `given_back`, and requests `wants_other_leases`. Older nodes refuse
+   * those fields.
+   */
+  takes_given_back?: boolean;
   /** Whether results may have `retry_after_ms`. Older nodes refuse that field. */
   takes_retry_after?: boolean;
 };
@@ -4021,6 +4101,8 @@ export type WorkerPoll = {
   take_by_step?: Record<string, number>;
   /** How long to wait if there is nothing to tell. The node waits a quarter of a lease at most. */
   wait_ms?: number;
+  /** Asks for `other_leases`. Send it only while the last response had `takes_given_back`. */
+  wants_other_leases?: boolean;
   /** A name that is new for each start of the worker: 1 to 64 letters, digits and `. _ - :`. */
   worker: string;
 };
@@ -4056,6 +4138,11 @@ export type WorkerResult = {
    * last response had `takes_function_names`.
    */
   function?: string;
+  /**
+   * With `failed`: the worker has cancelled the function because it stops, which uses none of
+   * the call's attempts. Send it only while the last response had `takes_given_back`.
+   */
+  given_back?: boolean;
   /** The lease of its call. */
   lease: string;
   /**

@@ -36,6 +36,9 @@ type command struct {
 	Attempts    int
 	Concurrency int
 
+	Grace           int64 `json:"grace_ms"`
+	RemoveRowsAfter int64 `json:"remove_rows_after_ms"`
+
 	Literal, Declare, Swallow, Fail, Cancel bool
 	UntilLost                               bool `json:"until_lost"`
 
@@ -88,6 +91,7 @@ var operations = map[string]func(*command, context.Context, *handfast.Client) (a
 	"code_run":         (*command).codeRun,
 	"code_work":        (*command).codeWork,
 	"code_stop":        (*command).codeStop,
+	"code_list":        (*command).codeList,
 }
 
 func main() {

@@ -172,6 +172,8 @@ type faults struct {
 	Hang     string
 	Exit     bool
 	AwaitRun string `json:"await_run"`
+
+	StartChild *struct{ Saga, GID string } `json:"start_child"`
 }
 
 func (f faults) inject(ctx context.Context, hf *handfast.Client) (err error) {
@@ -184,6 +186,9 @@ func (f faults) inject(ctx context.Context, hf *handfast.Client) (err error) {
 	}
 	if err == nil && f.AwaitRun != "" {
 		_, err = hf.Wait(ctx, f.AwaitRun)
+	}
+	if child := f.StartChild; err == nil && child != nil {
+		_, err = hf.StartSaga(ctx, handfast.SagaRun{Name: child.Saga, GID: child.GID})
 	}
 	return err
 }
@@ -292,10 +297,24 @@ func (c *command) codeRun(ctx context.Context, hf *handfast.Client) (any, error)
 }
 
 func (c *command) codeWork(ctx context.Context, hf *handfast.Client) (any, error) {
-	worker = hf.Worker(handfast.WorkerConfig{Concurrency: c.Concurrency}, c.declareAll()...)
+	config := handfast.WorkerConfig{
+		Concurrency: c.Concurrency, Grace: ms(c.Grace), RemoveBarrierRowsAfter: ms(c.RemoveRowsAfter),
+	}
+	worker = hf.Worker(config, c.declareAll()...)
 	return object{"working": true}, worker.Start(ctx)
 }
 
 func (c *command) codeStop(ctx context.Context, _ *handfast.Client) (any, error) {
 	return object{"working": false}, worker.Stop(ctx)
+}
+
+func (c *command) codeList(ctx context.Context, hf *handfast.Client) (any, error) {
+	var gids []string
+	for run, err := range hf.ListRuns(ctx, handfast.RunFilter{Saga: c.Name}) {
+		if err != nil {
+			return nil, err
+		}
+		gids = append(gids, run.GID)
+	}
+	return object{"gids": gids}, nil
 }

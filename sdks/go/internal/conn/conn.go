@@ -32,8 +32,10 @@ type Raw interface {
 	Exec(ctx context.Context, sql string, args ...any) (int64, error)
 	// Scan reads the first row of a query.
 	Scan(ctx context.Context, sql string, args []any, into ...any) error
-	// ScanAll calls read for each row of a query without parameters.
-	ScanAll(ctx context.Context, sql string, read func(scan func(...any) error) error) error
+	// ScanAll calls read for each row of a query.
+	ScanAll(
+		ctx context.Context, sql string, read func(scan func(...any) error) error, args ...any,
+	) error
 	// EndHandle frees what the application's handle holds, such as open rows. It may be repeated.
 	EndHandle()
 	// Release returns the connection to its pool. No transaction may be open.

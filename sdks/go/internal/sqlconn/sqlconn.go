@@ -50,9 +50,9 @@ func (p *pinned) Scan(ctx context.Context, query string, args []any, into ...any
 }
 
 func (p *pinned) ScanAll(
-	ctx context.Context, query string, read func(scan func(...any) error) error,
+	ctx context.Context, query string, read func(scan func(...any) error) error, args ...any,
 ) error {
-	rows, err := p.real.QueryContext(ctx, query)
+	rows, err := p.real.QueryContext(ctx, query, args...)
 	if err != nil {
 		return err
 	}

@@ -57,6 +57,11 @@ type Asking struct {
 	Resource      string `json:"resource"`
 }
 
+type BarrierRow struct {
+	Branch string `json:"branch"`
+	GID    string `json:"gid"`
+}
+
 type BeginKey struct {
 	Caller      string            `json:"caller,omitzero"`
 	Fingerprint map[string]string `json:"fingerprint"`
@@ -275,6 +280,16 @@ type Defaults struct {
 	Retry        *Retry                 `json:"retry,omitzero"`
 	Steps        map[string]StepOptions `json:"steps,omitempty"`
 	UndoRetry    *Retry                 `json:"undo_retry,omitzero"`
+}
+
+type EndedSteps struct {
+	Rows []BarrierRow `json:"rows"`
+}
+
+type EndedStepsQuery struct {
+	EndedFor int64        `json:"ended_for_ms"`
+	Rows     []BarrierRow `json:"rows"`
+	Sagas    []string     `json:"sagas"`
 }
 
 type EventFailed struct {
@@ -831,6 +846,7 @@ type Transaction struct {
 	Labels       map[string]string      `json:"labels,omitempty"`
 	Locks        []string               `json:"locks,omitempty"`
 	Outcome      string                 `json:"outcome"`
+	Parent       string                 `json:"parent,omitzero"`
 	PastNoReturn bool                   `json:"past_no_return,omitzero"`
 	Queued       *QueuedRun             `json:"queued,omitzero"`
 	Reason       *AbortReason           `json:"reason,omitzero"`
@@ -864,6 +880,7 @@ type TransactionLine struct {
 
 type TransactionPage struct {
 	Next         string            `json:"next,omitzero"`
+	Recheck      string            `json:"recheck,omitzero"`
 	Transactions []TransactionLine `json:"transactions"`
 	Unchecked    []string          `json:"unchecked,omitempty"`
 }
@@ -908,23 +925,26 @@ type WorkerException struct {
 type WorkerOrders struct {
 	Calls              []WorkerCall `json:"calls"`
 	Lease              int64        `json:"lease_ms"`
+	OtherLeases        []string     `json:"other_leases,omitempty"`
 	SendAgain          []string     `json:"send_again"`
 	Stop               []WorkerStop `json:"stop"`
 	TakesFunctionNames bool         `json:"takes_function_names,omitzero"`
+	TakesGivenBack     bool         `json:"takes_given_back,omitzero"`
 	TakesRetryAfter    bool         `json:"takes_retry_after,omitzero"`
 }
 
 type WorkerPoll struct {
-	Capacity   int            `json:"capacity"`
-	Results    []WorkerResult `json:"results,omitempty"`
-	Running    []string       `json:"running,omitempty"`
-	Sagas      []string       `json:"sagas"`
-	Silent     int64          `json:"silent_ms"`
-	Stopping   bool           `json:"stopping,omitzero"`
-	Take       int            `json:"take"`
-	TakeByStep map[string]int `json:"take_by_step,omitempty"`
-	Wait       int64          `json:"wait_ms"`
-	Worker     string         `json:"worker"`
+	Capacity         int            `json:"capacity"`
+	Results          []WorkerResult `json:"results,omitempty"`
+	Running          []string       `json:"running,omitempty"`
+	Sagas            []string       `json:"sagas"`
+	Silent           int64          `json:"silent_ms"`
+	Stopping         bool           `json:"stopping,omitzero"`
+	Take             int            `json:"take"`
+	TakeByStep       map[string]int `json:"take_by_step,omitempty"`
+	Wait             int64          `json:"wait_ms"`
+	WantsOtherLeases bool           `json:"wants_other_leases,omitzero"`
+	Worker           string         `json:"worker"`
 }
 
 type WorkerResult struct {
@@ -934,6 +954,7 @@ type WorkerResult struct {
 	NeedsUndo  bool             `json:"needs_undo,omitzero"`
 	Exception  *WorkerException `json:"exception,omitzero"`
 	Function   string           `json:"function,omitzero"`
+	GivenBack  bool             `json:"given_back,omitzero"`
 	RetryAfter int64            `json:"retry_after_ms,omitzero"`
 }
 

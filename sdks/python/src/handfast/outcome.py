@@ -20,6 +20,7 @@ from ._frozen import nothing
 from ._io import Backoff, ReceivedResponse
 from ._link import test_mode
 from ._link.node_calls import Call, Link, escape, present
+from ._parent import current_parent
 from ._sagas import values
 from ._waiting import own_steps
 from .audit import because
@@ -382,6 +383,8 @@ async def _run_stored(
         test_mode.active._add_start(name, json.loads(json.dumps(body)))
         return {"gid": gid, "outcome": "unknown", "state": "running"}
     path = f"/v1/sagas/{escape(name)}:run"
+    if parent := current_parent():
+        options["headers"] = {**options.get("headers", {}), "handfast-parent": parent}
     gid, call = await begin(link, path, body, is_made, **options)
     while True:
         try:

@@ -62,6 +62,11 @@ class Asking(_Asking, total=False):
 AuditResult = Literal["done", "accepted", "refused", "unknown"]
 
 
+class BarrierRow(TypedDict):
+    branch: str
+    gid: str
+
+
 IfUnknown = Literal["run", "refuse"]
 
 
@@ -569,6 +574,16 @@ class AuditEntry(_AuditEntry, total=False):
     target: str
 
 
+class EndedSteps(TypedDict):
+    rows: list[BarrierRow]
+
+
+class EndedStepsQuery(TypedDict):
+    ended_for_ms: int
+    rows: list[BarrierRow]
+    sagas: list[str]
+
+
 class BeginKey(TypedDict, total=False):
     caller: str
     fingerprint: dict[str, str]
@@ -910,6 +925,7 @@ class WorkerResult(_WorkerResult, total=False):
     body: str
     exception: WorkerException
     function: str
+    given_back: bool
     needs_undo: bool
     retry_after_ms: int
 
@@ -1115,6 +1131,7 @@ class WorkerPoll(_WorkerPoll, total=False):
     take: int
     take_by_step: dict[str, int]
     wait_ms: int
+    wants_other_leases: bool
 
 
 class _WorkerOrders(TypedDict):
@@ -1125,7 +1142,9 @@ class _WorkerOrders(TypedDict):
 
 
 class WorkerOrders(_WorkerOrders, total=False):
+    other_leases: list[str]
     takes_function_names: bool
+    takes_given_back: bool
     takes_retry_after: bool
 
 
@@ -1242,6 +1261,7 @@ class _TransactionPage(TypedDict):
 
 class TransactionPage(_TransactionPage, total=False):
     next: str
+    recheck: str
     unchecked: list[str]
 
 
@@ -1351,6 +1371,7 @@ class Transaction(_Transaction, total=False):
     joinable: bool
     labels: dict[str, str]
     locks: list[str]
+    parent: str
     past_no_return: bool
     queued: QueuedRun
     reason: AbortReason

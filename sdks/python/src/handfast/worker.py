@@ -16,6 +16,7 @@ from ._serving.call_hook import CallHook
 from ._workers import decided_runs, health
 from ._workers.dispatcher import Dispatcher
 from ._workers.functions import Functions
+from ._workers.old_rows import OldRows
 from ._workers.signals import StopSignals
 from .saga import Duration, Saga
 
@@ -40,6 +41,11 @@ class Options(TypedDict, total=False):
     """The `HOST:PORT` at which it serves `GET /livez` and `GET /readyz`."""
     around_call: CallHook | None
     """Makes a context manager from each call's `CallInfo`, for tracing and error reporting."""
+    remove_barrier_rows_after: Duration | None
+    """How long after a run's end the barrier keeps its steps' rows and outputs. For ever if `None`.
+
+    It must be at most half of the node's `retention_ms`.
+    """
 
 
 class _Base:
@@ -54,6 +60,7 @@ class _Base:
         context: Callable[[], Any] | None = None,
         health_address: str | None = None,
         around_call: CallHook | None = None,
+        remove_barrier_rows_after: Duration | None = None,
         **unknown: object,
     ) -> None:
         if unknown:
@@ -64,8 +71,12 @@ class _Base:
         check_concurrency(concurrency, "`concurrency`")
         seconds = math.inf if grace is None else durations.to_seconds(grace, "grace")
         address = None if health_address is None else health.parse_address(health_address)
+        own_link, old_rows = link.blocking_copy(), None
+        if remove_barrier_rows_after is not None:
+            after = durations.to_seconds(remove_barrier_rows_after, "remove_barrier_rows_after")
+            old_rows = OldRows(own_link, self._functions, after)
         self._dispatcher = Dispatcher(
-            link.blocking_copy(), self._functions, concurrency, seconds, address
+            own_link, self._functions, concurrency, seconds, address, old_rows
         )
         self._link, self._grace, self._is_stopping = link, seconds, False
 

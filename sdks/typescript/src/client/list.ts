@@ -44,13 +44,18 @@ export async function* listRuns(
 ): AsyncGenerator<wire.TransactionLine, void> {
   const query = queryOf(filter);
   const unchecked = new Set<string>();
+  const listed = new Set<string>();
+  // A run that changes meanwhile moves to the first page, so the list ends with those that have.
+  const rechecks: string[] = [];
   for (;;) {
     const path = `/v1/transactions?${query.toString()}`;
     const page = await transport.request<wire.TransactionPage>("GET", path);
-    yield* page.transactions;
+    yield* page.transactions.filter(({ gid }) => !listed.has(gid) && listed.add(gid));
+    if (page.recheck) rechecks.push(page.recheck);
     for (const part of page.unchecked ?? []) unchecked.add(part);
-    if (!page.next) break;
-    query.set("after", page.next);
+    const after = page.next ?? rechecks.pop();
+    if (!after) break;
+    query.set("after", after);
   }
   if (unchecked.size === 0) return;
   const cure = "List again when all nodes answer.";

@@ -15,7 +15,7 @@ const OPTIONS = {
   transaction: words(BLOCK),
   retry: words(`${BLOCK} attempts`),
   outbox: words(`${RUN} ask deliver input labels deadlineMs`),
-  worker: words("concurrency graceMs healthAddress onError aroundCall"),
+  worker: words("concurrency graceMs healthAddress onError aroundCall removeBarrierRowsAfterMs"),
   steps: words(`pool joinPool secret sagaPrefix toleranceMs rootPath bodyBytesMax onError
     aroundCall`),
 };

@@ -6,6 +6,7 @@ import { type CallHook, withHook } from "./call-hook.js";
 import { type ServiceCall, readTrace } from "../call.js";
 import { type ConnectionOf, type Pool, confine, transaction, withOpening } from "../database.js";
 import { type Fence, guard } from "../fence.js";
+import { asParent } from "../parent.js";
 import { watchOtherPools, watchPools } from "../sagas/other-pools.js";
 import { Block, type Ending } from "../session/block.js";
 import type { DriverPool } from "../session/drivers/driver.js";
@@ -27,7 +28,8 @@ export async function runHandler<P extends Pool>(
       ? withPoolCaptured(block, pool, db, work)
       : confine(db, (confined) => watchPools(pool, () => work(confined)));
   const perform = async (db: ConnectionOf<P>): Promise<unknown> => {
-    const checked = async () => checkReturned(await runWork(db), kind);
+    const parent = kind === "do" || kind === "try" ? gid : undefined;
+    const checked = async () => checkReturned(await asParent(parent, () => runWork(db)), kind);
     const hooked = () => withHook(aroundCall, info, checked);
     if (!fence) return hooked();
     await guard(db, fence);

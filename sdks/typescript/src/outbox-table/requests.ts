@@ -42,7 +42,7 @@ export type OutboxDelivery = Pick<
 
 /** The content of a row. Tell the kinds apart with `"start" in request` and so on. */
 export type OutboxRequest =
-  | ({ start: string; marked_route?: string } & OutboxStart)
+  | ({ start: string; marked_route?: string; parent?: string } & OutboxStart)
   | { signal: string; gid: string; data?: unknown }
   | { cancel: string; reason?: string }
   | ({ deliver: string } & OutboxDelivery);

@@ -1,5 +1,6 @@
 /** Requests that take effect if and only if the application's own transaction commits. */
 
+import { currentParent } from "../parent.js";
 import { refuseEmptying } from "../json.js";
 import type { Transport } from "../link/transport.js";
 import { refuseRounding } from "../request.js";
@@ -60,7 +61,11 @@ export class WithCommit {
     const input = typeof saga === "string" ? run.input : await inputWithDefaults(saga, run.input);
     checkInput(input);
     const request = { start: name, ...fields, gid, version, marked_route: declared?.prefix };
-    await insertRequest(this.#db, { ...request, input: input ?? undefined });
+    await insertRequest(this.#db, {
+      ...request,
+      parent: currentParent(),
+      input: input ?? undefined,
+    });
     return new RunHandle(this.#transport, saga, gid, { mayBeMissing: true });
   }
 

@@ -7,6 +7,7 @@ import { type ServiceCall, readTrace } from "../call.js";
 import { type Connection, confine, type Pool, transaction } from "../database.js";
 import { UsageError } from "../errors.js";
 import { unmarked } from "../frozen/index.js";
+import { asParent } from "../parent.js";
 import { Block, type Ending } from "../session/block.js";
 import { targetOf } from "../session/joinable.js";
 import { followTrails } from "../session/trail.js";
@@ -151,7 +152,9 @@ async function invoke(
     const info = { gid, saga: saga.name, step: name, verb: kind, attempt, ...trace };
     // The hook is outside `around`, so its own writes do not roll back with the function's.
     const value = await withHook(aroundCall, info, () =>
-      withFault(served.faults[kind], () => around(run)),
+      withFault(served.faults[kind], () =>
+        asParent(hasOutput ? gid : undefined, () => around(run)),
+      ),
     );
     if (value === LATER) return value;
     return hasOutput ? saga.outputFor(name, value) : null;

@@ -62,6 +62,10 @@ export class WorkerLink {
   #takesFunctionNames = false;
   /** It outlasts an outage, because a result without its time would use up an attempt. */
   #takesRetryAfter = false;
+  /** The same holds for a result that a stopping worker gives back. */
+  #takesGivenBack = false;
+  /** The number of the next response with calls. The thread negates it to give those calls back. */
+  readonly #nextResponse = new Int32Array(new SharedArrayBuffer(4)).fill(1);
 
   constructor(
     private readonly transport: Transport,
@@ -84,6 +88,7 @@ export class WorkerLink {
       ...result,
       ...(!this.#takesFunctionNames && { function: undefined }),
       ...(!this.#takesRetryAfter && { retry_after_ms: undefined }),
+      ...(!this.#takesGivenBack && { given_back: undefined }),
     }));
     const body = { ...this.#identity(), ...request, results, silent_ms };
     const ownMs = request.wait_ms + RESPONSE_MS_LEAST;
@@ -98,6 +103,7 @@ export class WorkerLink {
     this.#takesFunctionNames = response?.takes_function_names === true;
     if (response || UNREADABLE_STATUSES.includes(call.answer?.status ?? 0)) {
       this.#takesRetryAfter = response?.takes_retry_after === true;
+      this.#takesGivenBack = response?.takes_given_back === true;
     }
     if (!response) return call;
     this.leaseMs = response.lease_ms;
@@ -142,7 +148,15 @@ export class WorkerLink {
   /** Starts the thread that renews leases while the event loop is blocked. */
   startThread(): void {
     // A thread cannot use the client's own `fetch`, and must not go around it.
-    if (!this.transport.hasOwnFetch) this.#thread = new RenewalThread(this.#renewedAt, this.onStop);
+    if (this.transport.hasOwnFetch) return;
+    const shared = { renewedAt: this.#renewedAt, nextResponse: this.#nextResponse };
+    this.#thread = new RenewalThread(shared, this.onStop);
+  }
+
+  /** Whether the calls of the response that has just come may begin, or the thread has them. */
+  claimCalls(): boolean {
+    const following = (Math.abs(Atomics.load(this.#nextResponse, 0)) % 2 ** 30) + 1;
+    return Atomics.exchange(this.#nextResponse, 0, following) > 0;
   }
 
   /** Gives that thread the leases of the moment. */
@@ -156,6 +170,7 @@ export class WorkerLink {
       body: { ...this.#identity(), take: 0, wait_ms: 0 },
       running,
       leaseMs: this.leaseMs,
+      unreadResponse: this.#takesGivenBack ? Atomics.load(this.#nextResponse, 0) : undefined,
     });
   }
 

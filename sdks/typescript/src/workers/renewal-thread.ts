@@ -1,6 +1,7 @@
 /**
  * Renews a worker's leases while its event loop is blocked, by a computation or at a breakpoint.
- * Otherwise the thread only listens.
+ * It also gives back the calls that arrive meanwhile, so that they are not lost without having
+ * begun. Otherwise the thread only listens.
  */
 
 import { MessageChannel, Worker as Thread, receiveMessageOnPort } from "node:worker_threads";
@@ -16,11 +17,20 @@ export interface Renewal {
   body: object;
   running: string[];
   leaseMs: number;
+  /** The number of the next response with calls. Absent if the node cannot name those calls. */
+  unreadResponse?: number;
+}
+
+/** The memory that a worker shares with its thread. */
+interface Shared {
+  /** When the last successful renewal was sent. */
+  renewedAt: BigInt64Array;
+  nextResponse: Int32Array;
 }
 
 /** As text, because a bundler would lose a file, and a test's coverage would rewrite a function. */
 const SOURCE = `
-const { parentPort, workerData: { renewedAt, notices } } = require("node:worker_threads");
+const { parentPort, workerData: { renewedAt, nextResponse, notices } } = require("node:worker_threads");
 const now = () => process.hrtime.bigint() / 1_000_000n;
 let latest, timer;
 
@@ -32,39 +42,49 @@ parentPort.on("message", (renewal) => {
 });
 
 async function renew(renewal) {
-  const { urls, headers, running, leaseMs } = renewal;
-  if (running.length === 0) return;
+  const { urls, headers, running, leaseMs, unreadResponse } = renewal;
+  if (running.length === 0 && !unreadResponse) return;
   const sentAt = now();
   const silent_ms = Number(sentAt - Atomics.load(renewedAt, 0));
-  const body = JSON.stringify({ ...renewal.body, running, silent_ms });
   const signal = AbortSignal.timeout(Math.max(leaseMs / 4, 1000));
+  const send = async (fields) => {
+    const body = JSON.stringify({ ...renewal.body, silent_ms, ...fields });
+    const request = { method: "POST", headers, body, signal, redirect: "manual" };
+    return (await fetch(urls[0], request)).json();
+  };
   let pauseMs = leaseMs / 4;
   try {
-    const request = { method: "POST", headers, body, signal, redirect: "manual" };
-    const { lease_ms, stop = [] } = await (await fetch(urls[0], request)).json();
+    const wants_other_leases = unreadResponse ? true : undefined;
+    const { lease_ms, stop = [], other_leases = [] } = await send({ running, wants_other_leases });
     if (!lease_ms) throw new Error("refused");
     if (stop.length > 0) notices.postMessage(stop);
     Atomics.store(renewedAt, 0, sentAt);
     const lost = stop.filter(({ reason }) => reason === "lost").map(({ lease }) => lease);
     renewal.running = running.filter((lease) => !lost.includes(lease));
+    if (other_leases.length > 0 && claimCalls(unreadResponse)) {
+      await send({ results: other_leases.map((lease) => ({ lease, outcome: "not_started" })) });
+    }
   } catch {
     urls.push(urls.shift());
     pauseMs = Math.min(pauseMs, 500 / urls.length);
   }
   if (renewal === latest) timer = setTimeout(renew, pauseMs, renewal);
 }
+
+// Whether the worker has not read this response yet, and now will begin none of its calls.
+function claimCalls(response) {
+  return Math.abs(Atomics.compareExchange(nextResponse, 0, response, -response)) === response;
+}
 `;
 
 /** The thread of one worker. */
 export class RenewalThread {
   #thread: Thread | undefined;
-  #hasLeases = false;
   /** Unlike the thread's own channel, it can be read without a turn of the event loop. */
   readonly #notices = new MessageChannel();
 
-  /** @param renewedAt Shared with the thread: when the last successful renewal was sent. */
   constructor(
-    renewedAt: BigInt64Array,
+    memory: Shared,
     private readonly onStop: (notices: wire.WorkerStop[]) => void,
   ) {
     const onError = (error: unknown) => {
@@ -75,7 +95,7 @@ export class RenewalThread {
     const env = { ...process.env, NODE_OPTIONS: "" };
     const { port1, port2 } = this.#notices;
     port1.on("message", onStop).unref();
-    const shared = { workerData: { renewedAt, notices: port2 }, transferList: [port2] };
+    const shared = { workerData: { ...memory, notices: port2 }, transferList: [port2] };
     try {
       this.#thread = new Thread(SOURCE, { eval: true, execArgv: [], env, ...shared });
       this.#thread.on("error", onError).unref();
@@ -86,9 +106,7 @@ export class RenewalThread {
 
   /** Shows that the event loop runs, and tells what to renew if it stops. */
   update(renewal: Renewal): void {
-    const hadLeases = this.#hasLeases;
-    this.#hasLeases = renewal.running.length > 0;
-    if (hadLeases || this.#hasLeases) this.#thread?.postMessage(renewal);
+    this.#thread?.postMessage(renewal);
   }
 
   /** Passes on the notices that have come while the event loop was blocked. */

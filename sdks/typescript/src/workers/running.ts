@@ -129,6 +129,8 @@ export class RunningFunctions {
     clearTimeout(running.timer);
     this.#byLease.delete(running.call.lease);
     this.#changeRoom(running.call, 1);
+    const { reason } = running.signal as { reason?: CancelledError };
+    if (result.outcome === "failed" && reason?.reason === "shutdown") result.given_back = true;
     this.onResult(running.call, isLate ? lateResult(running, result) : result);
   }
 

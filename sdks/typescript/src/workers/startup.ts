@@ -65,12 +65,16 @@ export function listenForPoolErrors({ byLabel }: WorkerSagas): void {
   }
 }
 
-/** Creates the barrier's table in each database that needs it. */
-export async function installBarriers({ byLabel }: WorkerSagas): Promise<void> {
+/** The databases in which the worker's functions have rows of the barrier. */
+export function barrierPools({ byLabel }: WorkerSagas): Set<Pool> {
   const usesBarrier = ({ functions }: Declaration) =>
     [...functions.values()].some(({ kind }) => kind !== "external");
-  const pools = [...byLabel.values()].filter(usesBarrier).flatMap(({ pool }) => pool ?? []);
-  for (const pool of new Set(pools)) {
+  return new Set([...byLabel.values()].filter(usesBarrier).flatMap(({ pool }) => pool ?? []));
+}
+
+/** Creates the barrier's table in each database that needs it. */
+export async function installBarriers(sagas: WorkerSagas): Promise<void> {
+  for (const pool of barrierPools(sagas)) {
     await targetOf(pool);
     // Even with IF NOT EXISTS, creating needs rights, and waits for all running transaction steps.
     if (!(await hasBarrier(pool))) await createTable(pool);

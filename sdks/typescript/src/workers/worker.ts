@@ -17,6 +17,7 @@ import { runAttempt } from "./attempt.js";
 import { awaitDecidedRuns } from "./decided-runs.js";
 import { HealthServer } from "./health.js";
 import { LEASES_MAX, PAUSE_MS_MAX, WorkerLink, takeByStep } from "./link.js";
+import { keepRemovingOldRows } from "./old-rows.js";
 import { Reporter } from "./reporter.js";
 import { RunningFunctions, describeCall } from "./running.js";
 import {
@@ -43,6 +44,11 @@ export interface WorkerOptions {
   readonly onError?: CallSettings["onError"];
   /** Runs around each call of a function, for tracing and error reporting. */
   readonly aroundCall?: CallHook;
+  /**
+   * How long after a run's end the barrier keeps its steps' rows, which hold their outputs. At most
+   * half of the node's `retention_ms`. Default: for ever.
+   */
+  readonly removeBarrierRowsAfterMs?: number;
 }
 
 function checkGrace(graceMs: number): number {
@@ -56,6 +62,7 @@ export class Worker implements AsyncDisposable {
   readonly #sagas: WorkerSagas;
   readonly #concurrency: number;
   readonly #graceMs: number;
+  readonly #removeRowsAfterMs: number | undefined;
   readonly #link: WorkerLink;
   readonly #functions: RunningFunctions;
   readonly #reporter: Reporter;
@@ -82,6 +89,10 @@ export class Worker implements AsyncDisposable {
       concurrency,
       checkGrace(graceMs),
     ];
+    this.#removeRowsAfterMs = options.removeBarrierRowsAfterMs;
+    if (!Number.isSafeInteger(this.#removeRowsAfterMs ?? 0) || (this.#removeRowsAfterMs ?? 0) < 0) {
+      throw new TypeError("`removeBarrierRowsAfterMs` must be a whole number from 0");
+    }
     const { resource, byLabel, stepLimits } = (this.#sagas = checkSagas(sagas));
     const offer = { sagas: [...byLabel.keys()], capacity: concurrency };
     this.#link = new WorkerLink(transport, resource, offer, (stop) => this.#functions.stop(stop));
@@ -206,6 +217,9 @@ export class Worker implements AsyncDisposable {
     this.#isWorking = true;
     try {
       if (!signal.aborted) this.#link.startThread();
+      if (this.#removeRowsAfterMs !== undefined) {
+        void keepRemovingOldRows(this.#transport, this.#sagas, this.#removeRowsAfterMs, signal);
+      }
       for (const backoff = new Backoff(20, PAUSE_MS_MAX); !signal.aborted;) {
         if (await this.#takeCalls()) backoff.reset();
         else await backoff.wait(signal);
@@ -245,7 +259,8 @@ export class Worker implements AsyncDisposable {
     this.#isTaking = false;
     this.#reporter.noteLost(response?.stop ?? []);
     // After a pause of this process, the leases may have ended, and their steps may be undone.
-    const isLate = link.isStopping || performance.now() - sentAt >= link.leaseMs;
+    const isLate =
+      !link.claimCalls() || link.isStopping || performance.now() - sentAt >= link.leaseMs;
     for (const call of response?.calls ?? []) {
       const hasBegun = !isLate && this.#functions.begin(call);
       if (!hasBegun) this.#report(call, { lease: call.lease, outcome: "not_started" });

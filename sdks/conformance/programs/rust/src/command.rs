@@ -65,6 +65,8 @@ pub struct Command {
     pub delay_ms: Option<u64>,
     pub requests: Vec<OutboxRequest>,
     pub concurrency: Option<usize>,
+    pub grace_ms: Option<u64>,
+    pub remove_rows_after_ms: Option<u64>,
 }
 
 #[derive(Deserialize)]

@@ -84,11 +84,18 @@ struct HookResponse {
     hang: Option<String>,
     exit: bool,
     await_run: Option<String>,
+    start_child: Option<Child>,
     pause: Option<String>,
     retry_later_ms: Option<u64>,
     refuse: Option<Value>,
     fail: bool,
     output: Value,
+}
+
+#[derive(Deserialize)]
+struct Child {
+    saga: String,
+    gid: String,
 }
 
 pub async fn run(hf: &Handfast, pools: &Pools, command: &Command) -> Result<String> {
@@ -115,10 +122,22 @@ pub async fn run(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Stri
         },
         "code_with_commit" => return with_commit::run(hf, pools, command, &sagas[0]).await,
         "code_work" => {
-            let worker = sagas.iter().fold(hf.worker(), |worker, saga| worker.saga(saga));
+            let mut worker = sagas.iter().fold(hf.worker(), |worker, saga| worker.saga(saga));
+            if let Some(ms) = command.grace_ms {
+                worker = worker.grace(Duration::from_millis(ms));
+            }
+            if let Some(ms) = command.remove_rows_after_ms {
+                worker = worker.remove_barrier_rows_after(Duration::from_millis(ms));
+            }
             let worker = worker.concurrency(command.concurrency.unwrap_or(64)).start().await?;
             *WORKER.lock() = Some(worker);
             json!({ "working": true })
+        }
+        "code_list" => {
+            let mut filter = handfast_client::wire::TransactionFilter::default();
+            filter.saga = Some(command.name.clone());
+            let lines = hf.find_all(&filter).await?.transactions;
+            json!({ "gids": Vec::from_iter(lines.iter().map(|line| &line.gid)) })
         }
         "code_stop" => {
             let worker = WORKER.lock().take();
@@ -289,6 +308,11 @@ impl HookResponse {
         }
         if let Some(gid) = &self.await_run {
             let _ = cx.handfast().wait(gid, Duration::MAX).await?;
+        }
+        if let Some(Child { saga, gid }) = &self.start_child {
+            let run =
+                handfast_client::wire::RunSaga { gid: Some(gid.clone()), ..Default::default() };
+            let _ = cx.handfast().sagas().start(saga, &run).await?;
         }
         if let Some(url) = &self.pause {
             send(Method::GET, url, String::new()).await?;

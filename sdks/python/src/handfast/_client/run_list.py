@@ -15,7 +15,10 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 
 
 class RunList:
-    """One pass over the pages. A page may be empty although others follow."""
+    """One pass over the pages. A page may be empty although others follow.
+
+    A run that changes meanwhile moves to the first page, so the pass ends with those that have.
+    """
 
     def __init__(
         self,
@@ -33,6 +36,8 @@ class RunList:
             "until_ms": _epoch_ms(until, "until"),
         }
         self._has_more = True
+        self._recheck: str | None = None
+        self._listed: set[str] = set()
         self._unchecked: set[str] = set()
 
     def __iter__(self) -> Iterator[wire.TransactionLine]:
@@ -49,10 +54,16 @@ class RunList:
     async def _next_page(self) -> list[wire.TransactionLine]:
         path = "/v1/transactions"
         page: wire.TransactionPage = await self._link.json("GET", path, query=self._query)
-        self._query["after"] = page.get("next")
-        self._has_more = "next" in page
+        self._recheck = self._recheck or page.get("recheck")
+        after = page.get("next")
+        if after is None:
+            after, self._recheck = self._recheck, None
+        self._query["after"] = after
+        self._has_more = after is not None
         self._unchecked.update(page.get("unchecked", []))
-        return page["transactions"]
+        lines = [line for line in page["transactions"] if line["gid"] not in self._listed]
+        self._listed.update(line["gid"] for line in lines)
+        return lines
 
     def _check_complete(self) -> None:
         if self._unchecked:

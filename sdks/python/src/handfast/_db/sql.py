@@ -23,6 +23,12 @@ BARRIER: dict[str, dict[str, list[str]]] = {
         ],
         "prune": [
             "DELETE FROM handfast_barrier WHERE (gid, branch) IN\n    (SELECT gid, branch FROM handfast_barrier WHERE seen_ms < $1\n    ORDER BY seen_ms LIMIT $2 FOR UPDATE SKIP LOCKED) RETURNING calls"
+        ],
+        "keys_after": [
+            "SELECT gid, branch FROM handfast_barrier WHERE gid > $1 ORDER BY gid, branch LIMIT $2"
+        ],
+        "remove": [
+            "DELETE FROM handfast_barrier WHERE gid = $1 AND branch = $2"
         ]
     },
     "mysql": {
@@ -46,6 +52,12 @@ BARRIER: dict[str, dict[str, list[str]]] = {
         ],
         "prune": [
             "DELETE FROM handfast_barrier WHERE seen_ms < ? ORDER BY seen_ms LIMIT ?"
+        ],
+        "keys_after": [
+            "SELECT gid, branch FROM handfast_barrier WHERE gid > ? ORDER BY gid, branch LIMIT ?"
+        ],
+        "remove": [
+            "DELETE FROM handfast_barrier WHERE gid = ? AND branch = ?"
         ]
     },
     "sqlite": {
@@ -67,6 +79,12 @@ BARRIER: dict[str, dict[str, list[str]]] = {
         ],
         "prune": [
             "DELETE FROM handfast_barrier WHERE rowid IN\n    (SELECT rowid FROM handfast_barrier WHERE seen_ms < ? ORDER BY seen_ms LIMIT ?)"
+        ],
+        "keys_after": [
+            "SELECT gid, branch FROM handfast_barrier WHERE gid > ? ORDER BY gid, branch LIMIT ?"
+        ],
+        "remove": [
+            "DELETE FROM handfast_barrier WHERE gid = ? AND branch = ?"
         ]
     }
 }

@@ -10,6 +10,7 @@ from .. import json, wire
 from .._fields import durations, keywords
 from .._fields.labels import Labels, label_texts
 from .._link.node_calls import present
+from .._parent import current_parent
 from ..branches import AnyCall, Delivers, exact, refuse_rounded
 from ..saga import Duration, Saga
 from ..template import Template, literal
@@ -51,6 +52,7 @@ def start(
         version=version,
         labels=_labels(labels),
         marked_route=marked_route,
+        parent=current_parent(),
     )
     return _text(request | durations.delay_field(delay))
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from .._call import Call, Kind
 from .._local.watch import Misuse
+from .._parent import as_parent
 from ..saga import Step
 
 
@@ -29,8 +30,16 @@ class CallInfo:
 CallHook = Callable[[CallInfo], AbstractContextManager[Any]]
 
 
-def around(
-    hook: CallHook | None, call: Call, step: Step[..., Any] | None = None
+@contextmanager
+def around(hook: CallHook | None, call: Call, step: Step[..., Any] | None = None) -> Iterator[None]:
+    """Also makes a step's run the parent of the sagas that it starts."""
+    is_step = call.kind in ("do", "try") and (step is None or step._branch["kind"] == "step")
+    with as_parent(call.gid if is_step else None), _hooked(hook, call, step):
+        yield
+
+
+def _hooked(
+    hook: CallHook | None, call: Call, step: Step[..., Any] | None
 ) -> AbstractContextManager[None]:
     if hook is None:
         return nullcontext()

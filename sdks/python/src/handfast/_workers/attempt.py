@@ -65,6 +65,8 @@ class Attempt:
             result = {"needs_undo": True, **result}
         if result.get("outcome") == "failed" and self.function and self.function.reported_name:
             result = {**result, "function": self.function.reported_name}
+        if result.get("outcome") == "failed" and self.cancellation.reason == "stopping":
+            result = {**result, "given_back": True}
         return {"lease": self.lease, **result}
 
     def cancel(self, reason: Reason) -> None:

@@ -28,6 +28,7 @@ from . import health, results
 from .attempt import Attempt
 from .executor import Executor, start_thread
 from .functions import Functions
+from .old_rows import OldRows
 from .polls import PAUSE_MAX, Polls, ReportRefused
 from .renewer import Renewed, Renewer
 from .results import Result
@@ -55,10 +56,11 @@ class Dispatcher:
         concurrency: int,
         grace: float,
         health_address: health.Address | None,
+        old_rows: OldRows | None = None,
     ) -> None:
         self._link, self._functions = link, functions
         self._concurrency, self._grace = concurrency, grace
-        self._health_address = health_address
+        self._health_address, self._old_rows = health_address, old_rows
         self._health_server = contextlib.ExitStack()
         self._renewer = Renewer()
         self.ended: concurrent.futures.Future[None] = concurrent.futures.Future()
@@ -122,11 +124,15 @@ class Dispatcher:
         for work in (self._take_calls, self._report_results):
             start_thread(functools.partial(self._end_on_error, work), ignores_breakpoints=True)
         start_thread(self._keep_time, ignores_breakpoints=True)
+        if self._old_rows:
+            start_thread(functools.partial(self._old_rows.keep_removing, self._executor))
 
     def stop(self, *, cancels: bool = False) -> None:
         """Returns at once. With `cancels`, the grace is over."""
         with self._lock:
             self._is_stopping = True
+            if self._old_rows:
+                self._old_rows.is_stopped.set()
             grace = 0 if cancels else self._grace
             self._cancel_at = min(self._cancel_at, time.monotonic() + grace)
             self._has_reports.notify()

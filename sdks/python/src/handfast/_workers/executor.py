@@ -7,7 +7,8 @@ import contextvars
 import logging
 import queue
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
 
 from .._db.connection import finish, is_async_source, release
 from .._serving.abandoned_threads import Threads
@@ -15,6 +16,8 @@ from . import results
 from .attempt import Attempt
 from .functions import Functions
 from .results import Result
+
+T = TypeVar("T")
 
 
 def start_thread(work: Callable[[], object], *, ignores_breakpoints: bool = False) -> None:
@@ -57,13 +60,17 @@ class Executor:
 
     def install_barriers(self) -> None:
         for source in self._functions.barrier_sources:
-            flow = self._functions.install_barrier(source)
-            if is_async_source(source):
-                assert self._loop
-                asyncio.run_coroutine_threadsafe(flow, self._loop).result()
-            else:
-                contextvars.Context().run(finish, flow)
-                release(source)
+            self.run(source, self._functions.install_barrier(source))
+
+    def run(self, source: Any, flow: Coroutine[Any, Any, T]) -> T:
+        """Runs the worker's own statements where their database can be used, and waits for them."""
+        if is_async_source(source):
+            assert self._loop
+            return asyncio.run_coroutine_threadsafe(flow, self._loop).result()
+        try:
+            return contextvars.Context().run(finish, flow)
+        finally:
+            release(source)
 
     def start(self, attempt: Attempt) -> None:
         if self._functions.is_async(attempt):

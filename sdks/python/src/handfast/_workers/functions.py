@@ -13,6 +13,7 @@ from .. import barrier, cancellation, json
 from .._call import Call
 from .._db import django_connections
 from .._db.connection import _enter, adapt, is_async_source, transaction_async
+from .._db.sql import BARRIER
 from .._sagas.functions import BadInput, Function
 from .._sagas.values import OMITTED, is_omitted
 from .._serving.call_hook import CallHook, around
@@ -88,6 +89,18 @@ class Functions:
                 return
             async with transaction_async(source) as db:
                 await barrier.install_async(db)
+
+    async def run_sql(self, source: Any, name: str, calls: list[list[Any]]) -> list[Any]:
+        """Runs a statement of the barrier with each list of values, in one transaction."""
+        rows: list[Any] = []
+        async with contextlib.AsyncExitStack() as stack:
+            if not is_async_source(source):
+                stack.enter_context(_as_django_request())
+            await _enter(stack, self._context())
+            db = adapt(await stack.enter_async_context(transaction_async(source)))
+            for values in calls:
+                rows += (await db.run(BARRIER[db.dialect][name], *values)).rows
+        return rows
 
     def is_async(self, attempt: Attempt) -> bool:
         served = self._served.get(_key(attempt))

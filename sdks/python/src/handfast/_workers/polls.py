@@ -29,7 +29,11 @@ PAUSE_MAX = 0.5
 _RESPONSE_SECONDS_MIN = 5.0
 _REFUSALS = (400, 403, 404, 405, 413, 422)
 # The fields of a result that an older node refuses, with the flags by which a node asks for them.
-_FLAGS_OF_NEWER_FIELDS = {"function": "takes_function_names", "retry_after_ms": "takes_retry_after"}
+_FLAGS_OF_NEWER_FIELDS = {
+    "function": "takes_function_names",
+    "retry_after_ms": "takes_retry_after",
+    "given_back": "takes_given_back",
+}
 
 
 class ReportRefused(Exception):
@@ -106,6 +110,9 @@ class Polls:
         """What the renewing process sends if the poll after that of `polled_at` is late."""
         lease = self.lease_seconds
         identity = {name: self._identity[name] for name in ("worker", "capacity")}
+        if "given_back" not in self._refused_fields:
+            # The poll that is under way may bring calls, which this process cannot read in time.
+            identity = {**self._identity, "wants_other_leases": True}
         return {
             "running": running,
             "polled_at": polled_at,

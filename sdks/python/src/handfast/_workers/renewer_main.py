@@ -82,6 +82,7 @@ class _Renewer:
         stops = response.get("stop", [])
         lost = {stop["lease"] for stop in stops if stop["reason"] == "lost"}
         renewal["running"] = [lease for lease in renewal["running"] if lease not in lost]
+        renewal["running"] += response.get("other_leases", [])
         self._output.put({"sent_at": sent_at, "polled_at": renewal["polled_at"], "stops": stops})
 
     def _post(self, renewal: dict[str, Any], body: dict[str, Any]) -> Any:

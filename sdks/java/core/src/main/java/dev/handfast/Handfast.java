@@ -3,6 +3,7 @@ package dev.handfast;
 import dev.handfast.internal.Backoff;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Parent;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Trace;
 import dev.handfast.internal.Transport;
@@ -222,7 +223,7 @@ public final class Handfast {
   public Result runSaga(SagaRun run) {
     startWarning.noteStart(run.name);
     Duration delay = run.duration(Wire.RunSaga.DELAY_MS, Duration.ZERO);
-    return run(run.path(), run.headers, encode(run), Branch.DEFAULT_STEP, delay);
+    return run(run.path(), Parent.addTo(run.headers), encode(run), Branch.DEFAULT_STEP, delay);
   }
 
   /**
@@ -231,7 +232,7 @@ public final class Handfast {
    */
   public String startSaga(SagaRun run) {
     startWarning.noteStart(run.name);
-    return start(run.path(), run.headers, encode(run), Duration.ZERO);
+    return start(run.path(), Parent.addTo(run.headers), encode(run), Duration.ZERO);
   }
 
   /** Writes requests to the outbox table, in the transaction that the connection is in. */

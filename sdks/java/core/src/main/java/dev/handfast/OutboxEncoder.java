@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Parent;
 import dev.handfast.internal.Wire;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -46,6 +47,9 @@ record OutboxEncoder(JsonCodec codec) {
     }
     if (run.headers.containsKey(Internals.MARKED_ROUTE)) {
       request.put(MARKED_ROUTE, run.headers.get(Internals.MARKED_ROUTE));
+    }
+    if (Parent.gid() != null) {
+      request.put("parent", Parent.gid());
     }
     return write(request);
   }

@@ -5,18 +5,24 @@ import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Transport;
 import dev.handfast.internal.Wire;
 import java.util.Collections;
+import java.util.HashSet;
 import java.util.Iterator;
 import java.util.NoSuchElementException;
 import java.util.Set;
 import java.util.TreeSet;
 
-/** One pass over the pages of a list. A page may be empty although others follow. */
+/**
+ * One pass over the pages of a list. A page may be empty although others follow. A run that changes
+ * meanwhile moves to the first page, so the pass ends with those that have.
+ */
 final class RunIterator implements Iterator<RunSummary> {
   private final Transport transport;
   private final Set<String> unchecked = new TreeSet<>();
   private Iterator<JsonObject> lines = Collections.emptyIterator();
   // It is null after the last page.
   private RunFilter nextPage;
+  private final Set<String> listed = new HashSet<>();
+  private String recheck = "";
 
   RunIterator(Transport transport, RunFilter filter) {
     this.transport = transport;
@@ -28,12 +34,21 @@ final class RunIterator implements Iterator<RunSummary> {
     while (!lines.hasNext() && nextPage != null) {
       NodeRequest request = NodeRequest.of("GET", nextPage.path(), null);
       JsonObject page = NodeCalls.decode(transport.sendOrFailFast(request), "GET");
-      lines = page.objects(Wire.TransactionPage.TRANSACTIONS).iterator();
+      lines =
+          page.objects(Wire.TransactionPage.TRANSACTIONS).stream()
+              .filter(line -> listed.add(line.text(Wire.TransactionLine.GID)))
+              .toList()
+              .iterator();
       unchecked.addAll(page.texts(Wire.TransactionPage.UNCHECKED));
-      nextPage =
-          page.text(Wire.TransactionPage.NEXT).isEmpty()
-              ? null
-              : nextPage.after(page.text(Wire.TransactionPage.NEXT));
+      if (recheck.isEmpty()) {
+        recheck = page.text(Wire.TransactionPage.RECHECK);
+      }
+      String after = page.text(Wire.TransactionPage.NEXT);
+      if (after.isEmpty()) {
+        after = recheck;
+        recheck = "";
+      }
+      nextPage = after.isEmpty() ? null : nextPage.after(after);
     }
     if (!lines.hasNext() && !unchecked.isEmpty()) {
       throw new UnreachableException(

@@ -57,6 +57,11 @@ public interface Wire {
     String RESOURCE = "resource";
   }
 
+  interface BarrierRow {
+    String BRANCH = "branch";
+    String GID = "gid";
+  }
+
   interface BeginKey {
     String CALLER = "caller";
     String FINGERPRINT = "fingerprint";
@@ -305,6 +310,16 @@ public interface Wire {
     String STATE = "state";
   }
 
+  interface EndedSteps {
+    String ROWS = "rows";
+  }
+
+  interface EndedStepsQuery {
+    String ENDED_FOR_MS = "ended_for_ms";
+    String ROWS = "rows";
+    String SAGAS = "sagas";
+  }
+
   interface EventCheck {
     String AFTER = "after";
     String EXPECT = "expect";
@@ -446,6 +461,7 @@ public interface Wire {
     String ERROR = "error";
     String LABEL = "label";
     String LIMIT = "limit";
+    String ORDER = "order";
     String PREFIX = "prefix";
     String RESOURCE = "resource";
     String SAGA = "saga";
@@ -932,6 +948,7 @@ public interface Wire {
     String LABELS = "labels";
     String LOCKS = "locks";
     String OUTCOME = "outcome";
+    String PARENT = "parent";
     String PAST_NO_RETURN = "past_no_return";
     String QUEUED = "queued";
     String REASON = "reason";
@@ -965,6 +982,7 @@ public interface Wire {
 
   interface TransactionPage {
     String NEXT = "next";
+    String RECHECK = "recheck";
     String TRANSACTIONS = "transactions";
     String UNCHECKED = "unchecked";
   }
@@ -1009,9 +1027,11 @@ public interface Wire {
   interface WorkerOrders {
     String CALLS = "calls";
     String LEASE_MS = "lease_ms";
+    String OTHER_LEASES = "other_leases";
     String SEND_AGAIN = "send_again";
     String STOP = "stop";
     String TAKES_FUNCTION_NAMES = "takes_function_names";
+    String TAKES_GIVEN_BACK = "takes_given_back";
     String TAKES_RETRY_AFTER = "takes_retry_after";
   }
 
@@ -1025,6 +1045,7 @@ public interface Wire {
     String TAKE = "take";
     String TAKE_BY_STEP = "take_by_step";
     String WAIT_MS = "wait_ms";
+    String WANTS_OTHER_LEASES = "wants_other_leases";
     String WORKER = "worker";
   }
 
@@ -1032,6 +1053,7 @@ public interface Wire {
     String BODY = "body";
     String EXCEPTION = "exception";
     String FUNCTION = "function";
+    String GIVEN_BACK = "given_back";
     String LEASE = "lease";
     String NEEDS_UNDO = "needs_undo";
     String OUTCOME = "outcome";

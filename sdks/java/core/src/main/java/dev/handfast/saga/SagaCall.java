@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Parent;
 import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.HookedCall;
 import dev.handfast.internal.barrier.Outputs;
@@ -116,11 +117,13 @@ public final class SagaCall<I> {
 
   /** Calls the application's code. The connection is null unless it runs in a transaction. */
   <T> T invoke(String verb, Connection connection, Callable<T> code) throws Exception {
+    boolean isStep = verb.equals("do") && !(function instanceof Delivery);
+    Callable<T> asParent = () -> Parent.call(isStep ? call.gid() : null, code);
     Callable<T> stoppable =
         () ->
             function instanceof TransactionStep
-                ? cancellation.callUnlessStopped(connection, code)
-                : cancellation.call(connection, code);
+                ? cancellation.callUnlessStopped(connection, asParent)
+                : cancellation.call(connection, asParent);
     if (definition.hook == null) {
       return stoppable.call();
     }

@@ -40,6 +40,7 @@ public final class Worker implements AutoCloseable {
   private final Map<String, Definition> definitions;
   private int concurrency = DEFAULT_CONCURRENCY;
   private Duration grace;
+  private Duration removeRowsAfter;
   private InetSocketAddress healthAddress;
   // Null before a start, and after `close`.
   private WorkerLifetime lifetime;
@@ -86,6 +87,19 @@ public final class Worker implements AutoCloseable {
       throw new IllegalArgumentException("the grace cannot be negative");
     }
     grace = time;
+    return this;
+  }
+
+  /**
+   * Sets how long after a run's end the barrier keeps its steps' rows, which hold their outputs. It
+   * must be at most half of the node's {@code retention_ms}. By default they stay.
+   */
+  public synchronized Worker removeBarrierRowsAfter(Duration time) {
+    checkNotStarted();
+    if (time.isNegative()) {
+      throw new IllegalArgumentException("the time to keep the barrier's rows cannot be negative");
+    }
+    removeRowsAfter = time;
     return this;
   }
 
@@ -157,6 +171,9 @@ public final class Worker implements AutoCloseable {
       }
       installBarriers();
       connectAndStart.run();
+      if (removeRowsAfter != null) {
+        new OldRows(client, definitions.values(), removeRowsAfter).removeUntil(fresh.ended);
+      }
     } catch (RuntimeException | Error e) {
       fresh.end(e);
       forget(fresh);

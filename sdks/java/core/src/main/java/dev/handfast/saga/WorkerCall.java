@@ -107,7 +107,8 @@ final class WorkerCall {
     } else {
       LOG.log(Level.WARNING, this + " was stopped, because " + reason.explanation, thrown);
     }
-    return WorkerResult.failed(lease(), thrown, reason).withFunction(name);
+    WorkerResult failed = WorkerResult.failed(lease(), thrown, reason).withFunction(name);
+    return reason == StopReason.SHUTDOWN ? failed.givenBack() : failed;
   }
 
   private Handler.Request toRequest() {

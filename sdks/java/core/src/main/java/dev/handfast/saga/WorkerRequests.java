@@ -20,6 +20,7 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
+import java.util.stream.Collectors;
 
 /** The requests of a worker to one resource. */
 final class WorkerRequests {
@@ -32,6 +33,7 @@ final class WorkerRequests {
   private static final Duration RESPONSE_WITHIN_MIN = Duration.ofSeconds(5);
   private static final long PAUSE_MS_MAX = 500;
   private static final int HOST_CHARACTERS_MAX = 32;
+  private static final Set<String> NEWER_FIELDS = WorkerResult.FLAGS_OF_NEWER_FIELDS.keySet();
 
   private final Transport transport;
   private final String path;
@@ -40,8 +42,7 @@ final class WorkerRequests {
   private final int capacity;
   private final AtomicBoolean isNodeAway = new AtomicBoolean();
   private volatile boolean isStopping;
-  private volatile boolean takesFunctionNames;
-  private volatile boolean takesRetryAfter;
+  private volatile Set<String> refusedFields = NEWER_FIELDS;
   private volatile long leaseMs;
   private volatile long renewedAtNanos;
 
@@ -123,15 +124,14 @@ final class WorkerRequests {
   }
 
   Response report(List<WorkerResult> results) {
-    List<WorkerResult> sent =
-        results.stream().map(it -> it.forNode(takesFunctionNames, takesRetryAfter)).toList();
+    List<WorkerResult> sent = results.stream().map(it -> it.without(refusedFields)).toList();
     Response response = sendResults(sent);
     boolean isRefused = response.status() == 400 || response.status() == 422;
     if (!isRefused || sent.stream().noneMatch(WorkerResult::hasNewerField)) {
       return response;
     }
     // An older node may have taken over since the last response.
-    return sendResults(results.stream().map(it -> it.forNode(false, false)).toList());
+    return sendResults(results.stream().map(it -> it.without(NEWER_FIELDS)).toList());
   }
 
   private Response sendResults(List<WorkerResult> results) {
@@ -147,8 +147,10 @@ final class WorkerRequests {
   JsonObject read(Response response) throws InterruptedException {
     JsonObject body = response.isSuccess() ? JsonObject.parse(response.body()) : null;
     if (body != null && body.number(Wire.WorkerOrders.LEASE_MS) > 0) {
-      takesFunctionNames = body.flag(Wire.WorkerOrders.TAKES_FUNCTION_NAMES);
-      takesRetryAfter = body.flag(Wire.WorkerOrders.TAKES_RETRY_AFTER);
+      refusedFields =
+          NEWER_FIELDS.stream()
+              .filter(field -> !body.flag(WorkerResult.FLAGS_OF_NEWER_FIELDS.get(field)))
+              .collect(Collectors.toSet());
       if (isNodeAway.compareAndSet(true, false)) {
         LOG.log(Level.INFO, "worker " + name + " works with the node again");
       }

@@ -9,6 +9,7 @@ import dev.handfast.internal.barrier.Outputs;
 import java.lang.System.Logger.Level;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.Set;
 
 /**
  * The result of a call, as a worker reports it.
@@ -16,6 +17,13 @@ import java.util.Map;
  * @param fields its JSON object
  */
 record WorkerResult(Map<String, Object> fields) {
+  /** The fields that an older node refuses, with the flags by which a node asks for them. */
+  static final Map<String, String> FLAGS_OF_NEWER_FIELDS =
+      Map.of(
+          Wire.WorkerResult.FUNCTION, Wire.WorkerOrders.TAKES_FUNCTION_NAMES,
+          Wire.WorkerResult.RETRY_AFTER_MS, Wire.WorkerOrders.TAKES_RETRY_AFTER,
+          Wire.WorkerResult.GIVEN_BACK, Wire.WorkerOrders.TAKES_GIVEN_BACK);
+
   private static final System.Logger LOG = System.getLogger("dev.handfast");
   private static final int BODY_BYTES_MAX = 256 << 10;
 
@@ -105,22 +113,21 @@ record WorkerResult(Map<String, Object> fields) {
     return with(Wire.WorkerResult.NEEDS_UNDO, true);
   }
 
+  /** Tells the node that the worker has stopped the function, which then uses no attempt. */
+  WorkerResult givenBack() {
+    return with(Wire.WorkerResult.GIVEN_BACK, true);
+  }
+
   /** A copy without the fields that the node does not take. */
-  WorkerResult forNode(boolean takesFunctionNames, boolean takesRetryAfter) {
+  WorkerResult without(Set<String> refusedFields) {
     Map<String, Object> kept = new HashMap<>(fields);
-    if (!takesFunctionNames) {
-      kept.remove(Wire.WorkerResult.FUNCTION);
-    }
-    if (!takesRetryAfter) {
-      kept.remove(Wire.WorkerResult.RETRY_AFTER_MS);
-    }
+    kept.keySet().removeAll(refusedFields);
     return new WorkerResult(kept);
   }
 
   /** Whether an older node would refuse it. */
   boolean hasNewerField() {
-    return fields.containsKey(Wire.WorkerResult.FUNCTION)
-        || fields.containsKey(Wire.WorkerResult.RETRY_AFTER_MS);
+    return FLAGS_OF_NEWER_FIELDS.keySet().stream().anyMatch(fields::containsKey);
   }
 
   /** Null removes the name of the function. */

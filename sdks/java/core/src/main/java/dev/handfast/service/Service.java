@@ -8,6 +8,7 @@ import dev.handfast.JsonCodec;
 import dev.handfast.ProblemException;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.Json;
+import dev.handfast.internal.Parent;
 import dev.handfast.internal.RetryRequest;
 import dev.handfast.internal.Trace;
 import dev.handfast.internal.Transport;
@@ -30,6 +31,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.Callable;
 import java.util.stream.Stream;
 import javax.crypto.spec.SecretKeySpec;
 
@@ -266,12 +268,15 @@ public final class Service {
   }
 
   private Work hooked(Work work) {
-    if (hook == null) {
-      return work;
-    }
     return (connection, call) -> {
+      boolean isStep = call.kind().equals("do") || call.kind().equals("try");
+      Callable<Object> asParent =
+          () -> Parent.call(isStep ? call.gid() : null, () -> work.run(connection, call));
+      if (hook == null) {
+        return asParent.call();
+      }
       CallInfo info = HookedCall.describe(call, "", call.path(), call.kind());
-      return HookedCall.run(hook, info, () -> work.run(connection, call));
+      return HookedCall.run(hook, info, asParent);
     };
   }
 

@@ -269,6 +269,9 @@ public final class HandfastAutoConfiguration {
     if (healthAddress != null && !healthAddress.isEmpty()) {
       worker.healthAddress(healthAddress);
     }
+    if (properties.worker().removeBarrierRowsAfter() != null) {
+      worker.removeBarrierRowsAfter(properties.worker().removeBarrierRowsAfter());
+    }
     return properties.worker().grace() == null ? worker : worker.grace(properties.worker().grace());
   }
 

@@ -267,17 +267,29 @@ public record HandfastProperties(
    * @param concurrency how many functions run at once
    * @param grace how long a shutdown waits before it interrupts the functions; no limit by default
    * @param healthAddress the HOST:PORT at which it serves /livez and /readyz; none by default
+   * @param removeBarrierRowsAfter how long after a run's end the barrier keeps its steps' rows; for
+   *     ever by default
    */
   public record Worker(
       @DefaultValue("true") boolean enabled,
       @DefaultValue("64") int concurrency,
       @Nullable Duration grace,
-      @Nullable String healthAddress) {
+      @Nullable String healthAddress,
+      @Nullable Duration removeBarrierRowsAfter) {
     /** Takes all properties. */
     @ConstructorBinding
     public Worker {}
 
-    /** Leaves {@code healthAddress} unset. */
+    /** Leaves {@code removeBarrierRowsAfter} unset. */
+    public Worker(
+        boolean enabled,
+        int concurrency,
+        @Nullable Duration grace,
+        @Nullable String healthAddress) {
+      this(enabled, concurrency, grace, healthAddress, null);
+    }
+
+    /** Leaves {@code healthAddress} unset too. */
     public Worker(boolean enabled, int concurrency, @Nullable Duration grace) {
       this(enabled, concurrency, grace, null);
     }

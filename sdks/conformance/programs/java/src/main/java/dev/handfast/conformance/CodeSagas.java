@@ -1,6 +1,7 @@
 package dev.handfast.conformance;
 
 import com.sun.net.httpserver.HttpServer;
+import dev.handfast.RunFilter;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.saga.MissingHandlersException;
@@ -12,6 +13,8 @@ import dev.handfast.service.JdkHandler;
 import dev.handfast.service.Service;
 import java.io.IOException;
 import java.sql.SQLException;
+import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 
@@ -72,8 +75,21 @@ final class CodeSagas {
     if (command.fields().get("concurrency") instanceof Long limit) {
       worker.concurrency(limit.intValue());
     }
+    if (command.fields().get("grace_ms") instanceof Long ms) {
+      worker.grace(Duration.ofMillis(ms));
+    }
+    if (command.fields().get("remove_rows_after_ms") instanceof Long ms) {
+      worker.removeBarrierRowsAfter(Duration.ofMillis(ms));
+    }
     worker.start();
     return Map.of("working", true);
+  }
+
+  static Object list(Command command) {
+    List<String> gids = new ArrayList<>();
+    RunFilter filter = RunFilter.create().saga(command.fields().text("name"));
+    command.client().listRuns(filter).forEach(run -> gids.add(run.gid()));
+    return Map.of("gids", gids);
   }
 
   static Object stop() {

@@ -2,6 +2,7 @@ package dev.handfast.conformance;
 
 import dev.handfast.Branch;
 import dev.handfast.OnExhausted;
+import dev.handfast.SagaRun;
 import dev.handfast.StepLimit;
 import dev.handfast.Template;
 import dev.handfast.internal.Json;
@@ -231,6 +232,10 @@ final class HookedSaga {
     }
     if (told.get("await_run") instanceof String gid) {
       Run.of(command.client(), gid).await();
+    }
+    if (told.get("start_child") != null) {
+      JsonObject child = told.object("start_child");
+      command.client().startSaga(SagaRun.of(child.text("saga")).gid(child.text("gid")));
     }
   }
 
