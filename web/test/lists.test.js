@@ -131,3 +131,35 @@ it("an edit keeps the list of a message, and its decision", async ({ page, open,
   const ids = sent.map(({ body }) => JSON.parse(body).id);
   assert.deepEqual(ids.sort(), ["edited/tell/0", "edited/tell/1"]);
 });
+
+it("a paused run gets more time, and its step an output", async ({ page, open, stage }) => {
+  const dialog = page.getByRole("dialog");
+  const shown = () => stage.api("GET /v1/transactions/by-hand");
+  const poll = (more) =>
+    stage.api("POST /v1/workers/workers:poll", { worker: "w", sagas: ["ship@1"], ...more });
+  const branches = [
+    step("book", "workers", { do: "RUN /ship/1/book", retry: { attempts: 1 } }),
+    { name: "check", kind: "wait", require: "book.tracking == '1Z'" },
+  ];
+  const defaults = { on_exhausted: "pause" };
+  const definition = { name: "ship", version: 1, deadline: "1d", defaults, branches };
+  await stage.api("PUT /v1/sagas/ship", definition);
+  await stage.api("POST /v1/sagas/ship:run", { gid: "by-hand", wait: "none" });
+  let calls = [];
+  while (calls.length === 0) ({ calls } = await poll({ capacity: 1, take: 1, wait_ms: 1000 }));
+  await poll({ results: [{ lease: calls[0].lease, outcome: "failed" }] });
+  const before = (await shown()).deadline_at_ms;
+
+  await open("/transactions/by-hand");
+  await page.getByRole("button", { name: "Extend deadline" }).click();
+  await dialog.getByLabel("Longer by").fill("3d");
+  await shows(dialog, "handfast tx extend by-hand --by 3d");
+  await confirm(page, "Extend", "The new deadline is recorded");
+  assert.equal((await shown()).deadline_at_ms - before, 3 * 86_400_000);
+
+  await page.getByRole("button", { name: "Resolve" }).first().click();
+  await dialog.getByLabel("The step is done there").check();
+  await dialog.getByLabel("Output").fill('{"tracking": "1Z"}');
+  await confirm(page, "Resolve", "Your declaration is recorded");
+  await shows(summary(page), "Committed");
+});

@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import {
   type BranchView,
   type DryRun,
+  parseExact,
   publishesTo,
   stringifyJson,
   type Transaction,
@@ -16,7 +17,8 @@ import { ActionDialog } from "./ActionDialog";
 import { canRestart, type RepairVerb, sendsCalls, verbsOf, verbsOfBranch } from "./applies";
 import { type Command, dryRun, type Ending, give, wordsOf } from "./command";
 import { useDraft } from "./DraftForm";
-import { BranchChoice, Check, EndingChoice, type Options } from "./forms";
+import { canExtend, ExtendAction } from "./Extend";
+import { BranchChoice, Check, EndingChoice, type Options, Text } from "./forms";
 import { openDialog } from "./open";
 import { Plan } from "./Plan";
 import { RescheduleAction } from "./Reschedule";
@@ -63,14 +65,26 @@ function stepsOf(
   };
 }
 
-function useResolve(branch: BranchView | undefined) {
+/** The declaration with the step's output, or the text that says what is wrong with that. */
+function withOutput(command: Command & { verb: "resolve" }, text: string): Command | string {
+  try {
+    return text.trim() ? { ...command, output: parseExact(text) } : command;
+  } catch {
+    return "The output is not JSON.";
+  }
+}
+
+function useResolve(transaction: Transaction, branch: BranchView | undefined) {
+  const [output, setOutput] = useState("");
   const [chosen, setChosen] = useState<{ name?: string; outcome?: Ending; anyway?: boolean }>({});
   if (!branch) return { command: "Choose a branch." };
   const { name, state, calls, id, items } = branch;
   const stuck = items?.failures?.filter((one) => one.stuck) ?? [];
   const { outcome, anyway = false } = chosen.name === name ? chosen : {};
+  const isUndecidedStep = transaction.outcome === "unknown" && branch.kind === "step" && !items;
+  const takesOutput = isUndecidedStep && outcome === "committed";
   const command: Command | string = outcome
-    ? { verb: "resolve", branch: name, outcome, anyway }
+    ? withOutput({ verb: "resolve", branch: name, outcome, anyway }, takesOutput ? output : "")
     : "Say what you saw.";
   const form = (
     <>
@@ -94,6 +108,14 @@ function useResolve(branch: BranchView | undefined) {
           </div>
         )}
       </EndingChoice>
+      {takesOutput && (
+        <Text
+          label="Output"
+          hint="The step's output as JSON, if a later branch uses it."
+          value={output}
+          onInput={setOutput}
+        />
+      )}
       {items && (
         <Check
           checked={anyway}
@@ -164,7 +186,7 @@ function CommandDialog({
   }: Options = {
     retry: useRetry(branch),
     edit: useDraft(verb === "edit" ? gid : undefined, name),
-    resolve: useResolve(branch),
+    resolve: useResolve(transaction, branch),
     rerun: { command: { verb: "rerun", branch: branch?.name } as const },
     commit: { command: { verb: "commit" } as const },
     abort: { command: { verb: "abort" } as const },
@@ -205,7 +227,8 @@ export function TransactionActions(props: Props) {
     (one) => canOperate && (name ?? one.name) === one.name && one.waiting,
   );
   const hasRestart = canOperate && name === undefined && canRestart(transaction);
-  if (verbs.length + waits.length + timed.length === 0 && !hasRestart) return null;
+  const hasExtend = canOperate && name === undefined && canExtend(transaction);
+  if (verbs.length + waits.length + timed.length === 0 && !hasRestart && !hasExtend) return null;
   return (
     <div class="row" role="group" aria-label={`Actions for ${name ?? transaction.gid}`}>
       {waits.map((one) => (
@@ -214,6 +237,7 @@ export function TransactionActions(props: Props) {
       {timed.map((one) => (
         <RescheduleAction key={one.name} {...props} branch={one} small={name !== undefined} />
       ))}
+      {hasExtend && <ExtendAction {...props} />}
       {hasRestart && <RestartAction transaction={transaction} />}
       {verbs.map((verb) => (
         <Button

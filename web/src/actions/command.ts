@@ -27,7 +27,7 @@ export type Command =
   | { verb: "commit" | "abort" }
   | { verb: "retry"; branch?: string | undefined; freshKey?: boolean }
   | { verb: "rerun"; branch?: string | undefined }
-  | { verb: "resolve"; branch: string; outcome: Ending; anyway?: boolean }
+  | { verb: "resolve"; branch: string; outcome: Ending; anyway?: boolean; output?: unknown }
   | { verb: "edit"; branch: string; edited: object };
 
 export type Verb = Command["verb"];
@@ -72,6 +72,7 @@ function bodyOf(command: Command, reason: string): object {
   return {
     branch: command.verb === "edit" ? command.edited : branchOf(command),
     outcome: command.verb === "resolve" ? command.outcome : undefined,
+    output: command.verb === "resolve" ? command.output : undefined,
     version: command.verb === "restart" ? command.version : undefined,
     reason,
   };
@@ -124,7 +125,11 @@ export function wordsOf(to: string | Filter, command: Command, reason: string): 
       again: command.again,
     }),
     ...(command.verb === "retry" && { "fresh-key": command.freshKey }),
-    ...(command.verb === "resolve" && { outcome: command.outcome, anyway: command.anyway }),
+    ...(command.verb === "resolve" && {
+      outcome: command.outcome,
+      output: command.output !== undefined && stringifyJson(command.output),
+      anyway: command.anyway,
+    }),
     ...(command.verb === "edit" && { "branch-file": { file: stringifyJson(command.edited) } }),
     reason,
   });

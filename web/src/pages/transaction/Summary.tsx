@@ -23,7 +23,7 @@ import { LongText } from "./LongText";
 import { nextOf } from "./next";
 import { Sentence } from "./Sentence";
 import { Stages } from "./Stages";
-import { Tries } from "./Tries";
+import { Parent, Tries } from "./Tries";
 import { verdictOf } from "./verdict";
 
 const TROUBLES_MAX = 3;
@@ -213,6 +213,7 @@ export function Summary({ tx }: { tx: Transaction }) {
         </div>
       </div>
       <dl class="tx-facts">
+        <Parent tx={tx} />
         <Tries tx={tx} />
         <Why tx={tx} />
         <Next tx={tx} />

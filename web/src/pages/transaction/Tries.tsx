@@ -1,4 +1,4 @@
-// The links between a run and its restart.
+// The links from a run to its parent and its restart.
 
 import { RestartAction } from "../../actions";
 import { path, type Transaction, useLive } from "../../api";
@@ -33,6 +33,19 @@ function NextTry({ tx, gid }: { tx: Transaction; gid: string }) {
         </p>
       )}
     </>
+  );
+}
+
+/** The run whose step has started this one. */
+export function Parent({ tx }: { tx: Transaction }) {
+  if (!tx.parent) return null;
+  return (
+    <div>
+      <dt>Started by</dt>
+      <dd>
+        <Link gid={tx.parent} />
+      </dd>
+    </div>
   );
 }
 

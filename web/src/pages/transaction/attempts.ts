@@ -21,7 +21,7 @@ export interface Attempt {
 
 const WORDS: readonly (readonly [Mark, readonly string[]])[] = [
   ["voted", ["voted yes", "precommitted"]],
-  ["waiting", ["waits", "accepted for later", "rescheduled", "resumed"]],
+  ["waiting", ["waits", "accepted for later", "rescheduled", "deadline moved", "resumed"]],
   ["warning", ["late_result"]],
   ["decided", ["decided to commit", "decided to abort"]],
   ["applied", ["done", "committed", "confirmed", "delivered", "found committed", "declared done"]],
