@@ -106,6 +106,15 @@ groups:
           summary: 'Transactions at {{ or $labels.resource "a wait" }} need an operator'
           runbook: docs/how-to/runbook.md#stuck
 
+      # The deadline would undo the run, for example over a weekend.
+      - alert: HandfastStuckRunNearDeadline
+        expr: min by (job, saga) (handfast_saga_stuck_deadline_milliseconds) / 1000 < 24 * 3600
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A deadline will abort stuck runs of {{ $labels.saga }} within a day"
+          runbook: docs/how-to/runbook.md#paused-runs
+
       # It takes over where HandfastMixed ends.
       - alert: HandfastMixedUnresolved
         expr: handfast_concerns{kind="mixed"} unless on (job) ALERTS{alertname="HandfastMixed"}

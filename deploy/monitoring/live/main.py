@@ -121,6 +121,8 @@ def check(servers: Servers) -> None:
     until_none(lambda: alert_problems(prometheus, expected))
     Health(servers, prometheus, work, dashboard).check()
     until_none(lambda: label_problems(prometheus, "HandfastProjectionFailing", "version"))
+    work.pause_run()
+    until_none(lambda: label_problems(prometheus, "HandfastStuckRunNearDeadline", "saga"))
     until_none(lambda: rule_problems(prometheus))
     queries = sum(len(panel.get("targets", [])) for panel in dashboard["panels"])
     print(f"{len(prometheus.rules())} rules and {queries} queries work on real nodes")

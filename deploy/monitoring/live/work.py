@@ -61,6 +61,13 @@ class Work:
         for waiter in waiters:
             self.transaction(waiter, sql, may_fail=True, **fields)
 
+    def pause_run(self) -> None:
+        """Leaves a run that waits for an operator, and has a deadline."""
+        step = STEP | {"do": "PUT /500", "retry": {"attempts": 1}, "on_exhausted": "pause"}
+        saga = {"name": "bug", "version": 1, "deadline": "1h", "branches": [step]}
+        self.send("PUT", "sagas/bug", saga)
+        self.send("POST", "sagas/bug:run", {"gid": "paused", "wait": "none"})
+
     def more(self) -> None:
         """Does a little of everything."""
         self.round += 1
