@@ -119,6 +119,7 @@ serve_node() {
     HANDFAST_RESOURCES_DB_URL=$BOOKING_DATABASE \
         exec "$1" serve --listen "127.0.0.1:$2" --data-dir "$3" \
         --set resources.db.outbox=true \
+        ${BOOKING_MAILER:+--resource "mailer=service+$BOOKING_MAILER"} \
         --resource workers=worker: --set resources.workers.lease_ms=3000
 }
 
@@ -150,6 +151,7 @@ run_booking() {
     keep_running app program app
     wait_for "the application" "$BOOKING_PORT" /free-seats
     echo "provider: $BOOKING_PROVIDER"
+    echo "data: $directory/node"
     echo "node: $HANDFAST_SERVER"
     echo "application: http://127.0.0.1:$BOOKING_PORT"
     wait
@@ -163,5 +165,6 @@ run_test() {
     local environment=$PWD/$python_sdk/.venv
     export BOOKING_START=$PWD/start
     export PYTHONPYCACHEPREFIX="${PYTHONPYCACHEPREFIX:-$environment/pycache}"
-    cd .. && exec "$environment/bin/pytest" -q -p no:cacheprovider --tb=short test_booking.py "$@"
+    [[ " $* " == *.py* ]] || set -- test_booking.py "$@"
+    cd .. && exec "$environment/bin/pytest" -q -p no:cacheprovider --tb=short "$@"
 }

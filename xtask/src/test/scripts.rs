@@ -35,7 +35,7 @@ pub static SCRIPTS: [Script; 13] = [
         &["python3", "npm", "go", "mvn"],
     ),
     Script::new("examples/booking/java/start", "..", "test_booking.py", &["python3", "mvn"]),
-    Script::new("examples/booking/python/start", "..", "test_booking.py", &["python3"]),
+    Script::new("examples/booking/python/start", "..", "test_booking*.py", &["python3"]),
     Script::new("examples/booking/typescript/start", "..", "test_booking.py", &["python3", "npm"]),
     Script::new("examples/booking/go/start", "..", "test_booking.py", &["python3", "go"]),
     Script::new("examples/booking/rust/start", "..", "test_booking.py", &["python3"]),
