@@ -14,6 +14,7 @@ from typing import Any
 __all__ = ["dumps", "loads"]
 
 _plain = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
+_quoted = json.encoder.encode_basestring
 
 
 class _Template:
@@ -33,7 +34,9 @@ def dumps(value: Any) -> str:
     Raises `TypeError` for any other type, and `ValueError` for NaN and infinity.
     """
     if type(value) is str:
-        return _plain(value)
+        return _quoted(value)
+    if type(value) is int:
+        return str(value)
     if isinstance(value, enum.Enum):
         return dumps(value.value)
     if value is None or isinstance(value, (str, int, float)):
@@ -41,7 +44,7 @@ def dumps(value: Any) -> str:
     if isinstance(value, Decimal):
         return str(value) if value.is_finite() else _refuse(str(value))
     if isinstance(value, (dict, Mapping)):
-        return "{" + ",".join(f"{_key(key)}:{dumps(item)}" for key, item in value.items()) + "}"
+        return "{" + ",".join([f"{_key(key)}:{dumps(item)}" for key, item in value.items()]) + "}"
     if isinstance(value, (list, tuple)):
         return "[" + ",".join(map(dumps, value)) + "]"
     if isinstance(value, uuid.UUID):
@@ -56,6 +59,8 @@ def dumps(value: Any) -> str:
 
 
 def _key(key: Any) -> str:
+    if type(key) is str:
+        return _quoted(key)
     text = dumps(key)
     if text[0] in "[{":
         raise TypeError(f"a {type(key).__name__} cannot be a key in JSON: use a str")

@@ -16,7 +16,7 @@ from ._link.node_calls import present
 from ._sagas import losses, values
 from ._sagas.functions import OWN_PARAMETERS, Function, Source
 from ._sagas.options import check_choice, check_concurrency, checked_queue, merged
-from .branches import Adds, Time, exact
+from .branches import Adds, Time, exact, refuse_rounded
 from .errors import BadRequest
 from .template import Template
 
@@ -430,12 +430,15 @@ class Saga(Adds[None]):
 
     def _checked_input(self, value: Any) -> Any:
         """Judges plain JSON too, for a start whose caller gets no response from the node."""
-        sent = self._write_input(value).sent
+        input = self._write_input(value)
+        if input.is_lossless:
+            return input.sent
         try:
-            _types.load(self._input, {} if sent is None else sent, "input")
+            _types.load(self._input, {} if input.sent is None else input.sent, "input")
         except _types.Misfit as misfit:
             raise _bad_input(misfit) from misfit
-        return sent
+        refuse_rounded(input.sent, "input")
+        return input.sent
 
 
 def _bad_input(misfit: _types.Misfit) -> BadRequest:

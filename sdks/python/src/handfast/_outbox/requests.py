@@ -44,7 +44,7 @@ def start(
         name = _name(saga, "the saga's name")
         # This converts a framework's values, and escapes nothing.
         input = literal(input)
-    refuse_rounded(input, "input")
+        refuse_rounded(input, "input")
     request = present(
         start=name,
         gid=_name(gid, "`gid`"),

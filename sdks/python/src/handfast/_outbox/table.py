@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any
 
 from .._db.connection import Db, adapt
@@ -44,33 +42,23 @@ async def insert(db: Db, request: str) -> None:
         )
     # Rows are taken in the order of their numbers, so the number must follow the row locks.
     await db.flush()
-    with _without_prepared_statement(await db.driver()), _explaining_missing_table():
-        await db.run([_INSERT[db.dialect]], request)
-
-
-async def select(db: Db) -> list[str]:
-    with _explaining_missing_table():
-        return [request for (request,) in (await db.run([_SELECT])).rows]
-
-
-@contextmanager
-def _explaining_missing_table() -> Iterator[None]:
+    driver = await db.driver()
+    # psycopg names a statement that it has run a few times, and a pooler may lose the name.
+    if (threshold := getattr(driver, "prepare_threshold", None)) is not None:
+        driver.prepare_threshold = None
     try:
-        yield
+        await db.run([_INSERT[db.dialect]], request)
     except Exception as error:
         explain_missing_outbox(error)
         raise
-
-
-@contextmanager
-def _without_prepared_statement(driver: Any) -> Iterator[None]:
-    """psycopg names a statement that it has run a few times, and a pooler may lose the name."""
-    threshold = getattr(driver, "prepare_threshold", None)
-    if threshold is None:
-        yield
-        return
-    driver.prepare_threshold = None
-    try:
-        yield
     finally:
-        driver.prepare_threshold = threshold
+        if threshold is not None:
+            driver.prepare_threshold = threshold
+
+
+async def select(db: Db) -> list[str]:
+    try:
+        return [request for (request,) in (await db.run([_SELECT])).rows]
+    except Exception as error:
+        explain_missing_outbox(error)
+        raise

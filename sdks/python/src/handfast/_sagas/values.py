@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from .. import _models, _types, json
 from .._types import Misfit, Schema
-from . import defaults, losses
+from . import defaults, losses, lossless
 
 # The node's strict formats refuse a time without a zone, and a duration with a fraction or sign.
 _NARROW_FORMATS = ("time", "duration")
@@ -33,6 +33,8 @@ class Input:
     given: Any
     sent: Any
     varying: set[defaults.Path] = field(default_factory=set)
+    is_lossless: bool = False
+    """Whether it certainly fits its type, and the node keeps all its digits."""
 
     def as_in(self, stored: Any) -> Any:
         """The input for a repeated start of the run that has the input `stored`."""
@@ -64,6 +66,8 @@ def node_schema(schema: Any) -> Any:
 
 def write_input(hint: Any, value: Any, schema: Schema | None) -> Input:
     """Makes the defaults once for the whole run. Raises `Misfit` if a value would be lost."""
+    if (whole := lossless.write(hint, value)) is not None:
+        return Input(whole, whole, is_lossless=True)
     given = _write(value, "input", schema)
     try:
         loaded = _types.load(hint, given, "input")
