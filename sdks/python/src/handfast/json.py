@@ -37,14 +37,16 @@ def dumps(value: Any) -> str:
         return _quoted(value)
     if type(value) is int:
         return str(value)
+    if type(value) is dict:
+        return _object(value)
     if isinstance(value, enum.Enum):
         return dumps(value.value)
     if value is None or isinstance(value, (str, int, float)):
         return _plain(value)
     if isinstance(value, Decimal):
         return str(value) if value.is_finite() else _refuse(str(value))
-    if isinstance(value, (dict, Mapping)):
-        return "{" + ",".join([f"{_key(key)}:{dumps(item)}" for key, item in value.items()]) + "}"
+    if isinstance(value, Mapping):
+        return _object(value)
     if isinstance(value, (list, tuple)):
         return "[" + ",".join(map(dumps, value)) + "]"
     if isinstance(value, uuid.UUID):
@@ -56,6 +58,10 @@ def dumps(value: Any) -> str:
     if isinstance(value, _Template):
         raise TypeError("the node reads no template in this place: pass a str")
     raise TypeError(f"a {type(value).__name__} is not JSON: convert it to a dict, list or str")
+
+
+def _object(fields: Mapping[Any, Any]) -> str:
+    return "{" + ",".join([f"{_key(key)}:{dumps(item)}" for key, item in fields.items()]) + "}"
 
 
 def _key(key: Any) -> str:

@@ -48,7 +48,7 @@ def finish(flow: Coroutine[Any, Any, T]) -> T:
 
 async def resolved(value: Any) -> Any:
     """The result of a call that may or may not be asynchronous."""
-    return await value if inspect.isawaitable(value) else value
+    return await value if value is not None and inspect.isawaitable(value) else value
 
 
 async def handled(result: Any) -> None:
@@ -69,6 +69,11 @@ def blocking(function: Callable[..., Any]) -> Callable[..., Any]:
         return result
 
     return call
+
+
+@functools.lru_cache(maxsize=128)
+def _with_percent_signs(statement: str) -> str:
+    return _PARAMETER.sub("%s", statement)
 
 
 def _libraries(value: object) -> frozenset[str]:
@@ -110,7 +115,7 @@ class Db:
         return result
 
     def _styled(self, text: str) -> str:
-        return text if self.style in ("qmark", "numeric_dollar") else _PARAMETER.sub("%s", text)
+        return text if self.style in ("qmark", "numeric_dollar") else _with_percent_signs(text)
 
     async def _execute(self, text: str, params: tuple[object, ...]) -> Result:
         cursor = self.connection.cursor()

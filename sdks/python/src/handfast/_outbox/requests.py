@@ -124,8 +124,10 @@ def _name(value: object, place: str) -> str:
 
 
 def _labels(labels: Labels | None) -> dict[str, str] | None:
+    if not labels:
+        return None
     # An empty text stays, because it removes the definition's label of that name.
-    texts = label_texts(labels or {})
+    texts = label_texts(labels)
     given = {name: text for name, text in texts.items() if text}
     if len(given) > _LABELS_MAX:
         raise ValueError(f"there are {len(given)} labels: give at most {_LABELS_MAX}")
