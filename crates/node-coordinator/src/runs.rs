@@ -10,6 +10,7 @@ pub(super) mod damaged;
 mod erasure;
 pub(super) mod loss;
 pub(super) mod sleep;
+mod stream_reads;
 mod table;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -55,6 +56,7 @@ pub(crate) struct Runs {
     reader: Arc<dyn LogReader>,
     /// A permit for each [`Runs::read`].
     reads: Arc<Semaphore>,
+    wanted_streams: Mutex<stream_reads::WantedStreams>,
     scans: Scans,
     table: RunTable,
     callers: Callers<ResponseDetail, CallerResult>,
@@ -141,6 +143,7 @@ impl Runs {
             driver: recovered.driver(),
             reader,
             reads: Arc::new(Semaphore::new(READS_MAX)),
+            wanted_streams: Mutex::default(),
             scans,
             table,
             callers: Callers::default(),
@@ -308,8 +311,9 @@ impl Runs {
 
     /// The records of a transaction.
     pub(crate) async fn entries(&self, gid: &str) -> Result<Vec<Entry>, Rejected> {
-        let gid = gid.to_owned();
-        self.read_unless_store_is_down(move |reader| reader.stream(&gid)).await
+        let ownership = self.role.ownership();
+        ownership.check_available().map_err(|_| Rejected::Busy)?;
+        ownership.unless_down(self.read_stream(gid)).await.ok_or(Rejected::Busy)?
     }
 
     /// As [`Runs::entries`], for a transaction that has just changed. The log's readers would first
