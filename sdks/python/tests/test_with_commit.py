@@ -251,11 +251,13 @@ async def test_a_missing_table_gives_the_drivers_error_with_the_cure(shop):
 
 
 @over([("postgres", "psycopg")])
-async def test_psycopg_prepares_no_statement(shop):
-    for _ in range(shop.db.prepare_threshold + 2):
+@pytest.mark.parametrize(("threshold", "prepared"), [(None, 0), (5, 1)])
+async def test_psycopg_prepares_as_for_the_applications_own_statements(shop, threshold, prepared):
+    shop.db.prepare_threshold = threshold
+    for _ in range(7):
         shop.outbox.cancel("g")
-    assert shop.db.execute("SELECT name FROM pg_prepared_statements").fetchall() == []
-    assert shop.db.prepare_threshold == 5
+    names = "SELECT name FROM pg_prepared_statements WHERE statement LIKE 'INSERT INTO handfast%'"
+    assert len(shop.db.execute(names).fetchall()) == prepared
 
 
 @both("django")

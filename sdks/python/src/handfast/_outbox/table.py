@@ -42,18 +42,11 @@ async def insert(db: Db, request: str) -> None:
         )
     # Rows are taken in the order of their numbers, so the number must follow the row locks.
     await db.flush()
-    driver = await db.driver()
-    # psycopg names a statement that it has run a few times, and a pooler may lose the name.
-    if (threshold := getattr(driver, "prepare_threshold", None)) is not None:
-        driver.prepare_threshold = None
     try:
         await db.run([_INSERT[db.dialect]], request)
     except Exception as error:
         explain_missing_outbox(error)
         raise
-    finally:
-        if threshold is not None:
-            driver.prepare_threshold = threshold
 
 
 async def select(db: Db) -> list[str]:
