@@ -3,7 +3,7 @@
 use crate::sql_file::part;
 
 /// The statements that every dialect has.
-pub struct Statements {
+pub(crate) struct Statements {
     pub claim: &'static str,
     pub mark: &'static str,
     pub take_back: &'static str,
@@ -15,11 +15,11 @@ pub struct Statements {
     pub remove: &'static str,
 }
 
-pub const POSTGRES: Statements = statements(include_str!("statements/postgres.sql"));
-pub const MYSQL: Statements = statements(include_str!("statements/mysql.sql"));
-pub const SQLITE: Statements = statements(include_str!("statements/sqlite.sql"));
+pub(crate) const POSTGRES: Statements = statements(include_str!("statements/postgres.sql"));
+pub(crate) const MYSQL: Statements = statements(include_str!("statements/mysql.sql"));
+pub(crate) const SQLITE: Statements = statements(include_str!("statements/sqlite.sql"));
 /// In MySQL, the claim returns no row.
-pub const MYSQL_READ: &str = part(include_str!("statements/mysql.sql"), "read");
+pub(crate) const MYSQL_READ: &str = part(include_str!("statements/mysql.sql"), "read");
 
 const fn statements(file: &'static str) -> Statements {
     Statements {

@@ -26,7 +26,8 @@ class _NeedsCheck(Exception):
 
 def write(hint: Any, value: Any) -> dict[str, Any] | None:
     """The JSON of an instance of the dataclass `hint`; `None` if something might be lost."""
-    if type(value) is not hint or (writer := _record_writer(hint, ())) is None:
+    is_instance = type(value) is hint
+    if not is_instance or (writer := _record_writer(hint, ())) is None:
         return None
     try:
         written: dict[str, Any] = writer(value)
@@ -89,8 +90,8 @@ def _writer(hint: Any, outer: tuple[Any, ...]) -> _Writer | None:
     return None if arguments else _record_writer(kind, outer)
 
 
-def _write_scalar(kind: type, value: Any) -> Any:
-    if type(value) is not kind or (kind is int and not -(2**63) <= value < 2**63):
+def _write_scalar(kind: Any, value: Any) -> Any:
+    if (type(value) is int and not -(2**63) <= value < 2**63) or type(value) is not kind:
         raise _NeedsCheck
     return str(value) if kind is uuid.UUID else value
 
