@@ -56,7 +56,7 @@ type WorkerConfig struct {
 	// HealthAddress is the HOST:PORT at which the worker serves /livez and /readyz, if it is set.
 	HealthAddress string
 	// RemoveBarrierRowsAfter is how long after a run's end the barrier keeps its steps' rows, which
-	// hold their outputs. It must be at most half of the node's `retention_ms`. By default they stay.
+	// hold their outputs. It is at most half of the node's `retention_ms`. By default they stay.
 	RemoveBarrierRowsAfter time.Duration
 }
 

@@ -65,7 +65,7 @@ async fn remove_ended(
     let mut last_gid = String::new();
     loop {
         let mut rows = table.keys_after(last_gid, BATCH_ROWS).await?;
-        // The last gid may have further rows, so it begins the next batch, unless it fills this one.
+        // The last gid may have further rows, so it begins the next batch, unless it is alone.
         if rows.len() as i64 == BATCH_ROWS && rows[0].gid != rows[rows.len() - 1].gid {
             let cut = rows[rows.len() - 1].gid.clone();
             rows.retain(|row| row.gid != cut);

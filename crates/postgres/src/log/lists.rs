@@ -38,8 +38,8 @@ const SCAN: &str = "SELECT name, state, label, is_open, changed_at_ms, last_posi
     ORDER BY last_position + 0 DESC LIMIT $3";
 
 /// The name at which a page by names stops looking.
-const END_OF_WALK: &str = "SELECT name FROM {s}.stream WHERE kind = $1 AND name >= $2 AND name < $3 \
-    ORDER BY name DESC OFFSET $4 LIMIT 1";
+const END_OF_WALK: &str = "SELECT name FROM {s}.stream WHERE kind = $1 AND name >= $2 \
+    AND name < $3 ORDER BY name DESC OFFSET $4 LIMIT 1";
 
 /// The subquery's `OFFSET` keeps the filters from choosing another index than that of names.
 const BY_NAME: &str = "SELECT name, state, label, is_open, changed_at_ms, last_position FROM ( \

@@ -5,9 +5,7 @@ use axum::{
     extract::{FromRef, Request, State},
     http::Method,
 };
-use handfast_node::coordinator::workers::{
-    EndedSteps, EndedStepsQuery, WorkerList, WorkerOrders, WorkerPoll,
-};
+use handfast_node::coordinator::workers::{EndedSteps, WorkerList, WorkerOrders, WorkerPoll};
 
 use crate::{
     api::{Api, Part},
@@ -94,7 +92,7 @@ async fn poll(
     post, path = "/v1/workers/{resource}/ended-steps", operation_id = "find_ended_steps",
     tag = "workers",
     params(("resource" = String, Path, description = "A resource of workers, such as `workers`.")),
-    request_body = EndedStepsQuery,
+    request_body = handfast_node::coordinator::workers::EndedStepsQuery,
     responses((status = 200, description = "The rows that it may delete.", body = EndedSteps))
 ))]
 async fn ended_steps(

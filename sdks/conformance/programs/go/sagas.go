@@ -298,7 +298,8 @@ func (c *command) codeRun(ctx context.Context, hf *handfast.Client) (any, error)
 
 func (c *command) codeWork(ctx context.Context, hf *handfast.Client) (any, error) {
 	config := handfast.WorkerConfig{
-		Concurrency: c.Concurrency, Grace: ms(c.Grace), RemoveBarrierRowsAfter: ms(c.RemoveRowsAfter),
+		Concurrency: c.Concurrency, Grace: ms(c.Grace),
+		RemoveBarrierRowsAfter: ms(c.RemoveRowsAfter),
 	}
 	worker = hf.Worker(config, c.declareAll()...)
 	return object{"working": true}, worker.Start(ctx)

@@ -131,7 +131,10 @@ impl Known {
 impl Transition<'_> {
     /// Records a cancellation if a restart could otherwise take the run for one that has failed.
     pub(crate) fn cancel_aborted_command(&mut self, request: RequestId, reason: String) {
-        let has_failed = |known: &Known| matches!(&known.decision, Some(Decision::Abort(it)) if it.refusal.cause != Cause::Business);
+        let has_failed = |known: &Known| match &known.decision {
+            Some(Decision::Abort(reason)) => reason.refusal.cause != Cause::Business,
+            _ => false,
+        };
         if self.known.is_some_and(|known| {
             has_failed(known) && !known.is_cancelled() && known.next_try().is_none()
         }) {

@@ -81,8 +81,8 @@ impl ScopedApi<'_> {
         })
     }
 
-    /// Whether the parent had committed before this run aborted. It then has not acted on the abort,
-    /// and will never start the run anew.
+    /// Whether the parent had committed before this run aborted. It then has not acted on the
+    /// abort, and will never start the run anew.
     async fn has_parent_committed_first(self, known: &Known, run: &wire::TransactionView) -> bool {
         let parent = known.plan.as_ref().and_then(|plan| plan.terms.parent.as_deref());
         let Some(parent) = parent else { return false };

@@ -1,8 +1,8 @@
 //! Lists the objections to restarting an aborted saga as a new run with the same input. A restart
 //! charges again, so it is safe only for a run that is known to have aborted because a step failed
-//! or found no worker, and only if nothing else speaks against it, such as an announced abort. A bulk
-//! restart leaves out the runs with objections, while an operator who names a run overrides most of
-//! them. `api/tries/restart.rs` collects the objections, and the stored sagas act on them.
+//! or found no worker, and only if nothing else speaks against it, such as an announced abort. A
+//! bulk restart leaves out the runs with objections, while an operator who names a run overrides
+//! most of them. `api/tries/restart.rs` collects the objections, and the stored sagas act on them.
 
 use handfast_core::{
     plan::{Kind, Plan, RestartOf},

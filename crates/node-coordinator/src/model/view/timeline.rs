@@ -5,15 +5,13 @@
 //! write.
 
 mod items;
+mod plans;
 #[cfg(test)]
 mod tests;
 mod waits;
 
-use handfast_core::{
-    plan::{Kind, Plan, Planned},
-    transaction::{
-        Branch, Case, CaseBranch, Decision, Index, NotDone, Reason, Record, Tried, Voted,
-    },
+use handfast_core::transaction::{
+    Branch, Case, CaseBranch, Decision, Index, NotDone, Reason, Record, Tried, Voted,
 };
 use handfast_log::Entry;
 use handfast_node_base::platform::stored_texts::{
@@ -22,6 +20,7 @@ use handfast_node_base::platform::stored_texts::{
 };
 use handfast_wire::{self as wire, BranchKind, BranchState};
 
+use self::plans::{describe_branch, describe_plan};
 use super::message;
 use crate::model::{
     attempts::{Attempt, CallKind},
@@ -464,35 +463,6 @@ fn resolved(
         (Some(BranchKind::Prepare) | None, true) => ("resolved", format!("as committed: {reason}")),
         (Some(BranchKind::Prepare) | None, false) => ("resolved", format!("as aborted: {reason}")),
     }
-}
-
-/// The plan as text: `open; step book; prepare seat after book`.
-fn describe_plan(view: &wire::TransactionView, plan: &Plan) -> String {
-    let open = plan.terms.open.then(|| String::from("open"));
-    let parts = plan.branches.iter().zip(&view.branches);
-    let parts =
-        parts.map(|(planned, branch)| describe_branch(view, planned, &branch.name, branch.wait));
-    open.into_iter().chain(parts).collect::<Vec<_>>().join("; ")
-}
-
-fn describe_branch(
-    view: &wire::TransactionView,
-    planned: &Planned,
-    name: &str,
-    is_wait: bool,
-) -> String {
-    let kind = match planned.kind {
-        Kind::Step if is_wait => "wait",
-        Kind::Prepare if planned.work.is_session() => "session",
-        Kind::Prepare => "prepare",
-        Kind::Step => "step",
-        Kind::Deliver => "deliver",
-    };
-    let before = planned.after.iter().filter_map(|at| view.branches.get(usize::from(*at)));
-    let before: Vec<&str> = before.map(|branch| branch.name.as_str()).collect();
-    let after = if before.is_empty() { "" } else { "after" };
-    let words = [kind, name, after, &before.join(", ")];
-    words.into_iter().filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
 fn bounded(output: String) -> String {

@@ -122,7 +122,8 @@ async fn a_step_that_is_declared_to_need_no_undo_is_no_objection() {
 
 #[tokio::test]
 async fn a_try_starts_the_version_of_its_child_that_a_new_run_would() {
-    let shipping = |version: u32| json!({ "name": "shipping", "version": version, "branches": [step("ship")] });
+    let ship = [step("ship")];
+    let shipping = |number: u32| json!({ "name": "shipping", "version": number, "branches": ship });
     let child = json!({ "name": "child", "resource": "sagas", "kind": "deliver",
         "do": { "call": "START /shipping", "body": { "gid": "ship-{{gid}}" } } });
     let (world, service) = shop(shipping(1)).await;
