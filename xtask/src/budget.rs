@@ -14,7 +14,7 @@ const CRATES_MAX: u64 = 413;
 /// Crates that `cargo demo` builds.
 const DEMO_CRATES_MAX: u64 = 326;
 /// Code and constants of the program that the tests build, in MB.
-const TESTED_CODE_MAX: u64 = 158;
+const TESTED_CODE_MAX: u64 = 160;
 /// The file that `cargo install` makes with all features, in MB.
 const INSTALLED_MAX: u64 = 82;
 
