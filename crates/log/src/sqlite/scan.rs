@@ -45,8 +45,10 @@ pub(super) fn page_by_name(
         .prepare_cached(sql)?
         .query_row(params![least, below, to_sql(WALK_MAX - 1)], |row| row.get(0))
         .optional()?;
-    let source = "stream WHERE name >= :lowest AND name < :below AND changed_at_ms >= :since AND";
+    let source = "stream WHERE name >= :lowest AND name < :below AND changed_at_ms >= :since
+        AND (open = 1 OR NOT :open_only) AND";
     let parameters = named_params! {
+        ":open_only": query.filter.open_only,
         ":lowest": lowest.as_deref().unwrap_or(least),
         ":below": below,
         ":since": to_sql(query.since_ms),
