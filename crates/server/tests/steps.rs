@@ -364,7 +364,8 @@ async fn a_dry_run_goes_on_where_a_call_names_what_is_missing() {
     assert_eq!(world.post("/v1/transactions", body).await.status.as_u16(), 202);
     shows(&world, "s1", |shown| shown["stuck"] == true).await;
     let word = json!({ "branch": "book", "outcome": "committed", "reason": "seen" });
-    let dry = world.post("/v1/transactions/s1:resolve?dry_run=true", &word).await.body;
+    assert_eq!(world.post("/v1/transactions/s1:resolve", &word).await.code(), "missing_output");
+    let dry = world.post("/v1/transactions/s1:resolve?dry_run=true&anyway=true", &word).await.body;
     let foretold = json!({
         "records": ["book declared done: seen (by anonymous)",
             "decided to abort: `{{book.id}}` is missing; book done, next not called"],
@@ -373,7 +374,7 @@ async fn a_dry_run_goes_on_where_a_call_names_what_is_missing() {
     });
     assert_eq!(sentences(dry), foretold, "no timer, and nothing that stays inside");
     assert_eq!(service.calls().len(), 1, "nothing has left");
-    world.post("/v1/transactions/s1:resolve", word).await;
+    world.post("/v1/transactions/s1:resolve?anyway=true", word).await;
     ends(&world, "s1", "aborted").await;
     assert_eq!(service.calls()[1..], ["undo DELETE /book"], "as it was told");
 }

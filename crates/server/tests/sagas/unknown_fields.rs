@@ -28,7 +28,7 @@ async fn the_nearest_field_is_named_and_labels_and_times_are_among_them() {
         ("labels", "did you mean `label`?"),
         ("since", "did you mean `since_ms`?"),
         ("untilMs", "did you mean `until_ms`?"),
-        ("customer", "`after`, `label`, `since_ms` and `until_ms`"),
+        ("customer", "`after`, `label`, `since_ms`, `until_ms` and `order`"),
     ] {
         assert_says(&world.get(&format!("/v1/transactions?{field}=1")).await, text);
         let bulk = json!({ "filter": { field: 1 } });
