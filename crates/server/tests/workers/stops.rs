@@ -10,8 +10,10 @@ async fn a_call_that_is_given_back_uses_no_attempt() {
     let world = World::new(&[]);
     start(&world, "g", json!([step("a", json!({ "retry": { "attempts": 2, "first_ms": 1 } }))]))
         .await;
-    for _ in 0..4 {
-        report(&world, &take(&world, "do a").await, "failed", json!({ "given_back": true })).await;
+    for attempt in 1..5 {
+        let call = take(&world, "do a").await;
+        assert_eq!(call["attempt"], attempt);
+        report(&world, &call, "failed", json!({ "given_back": true })).await;
     }
     report(&world, &take(&world, "do a").await, "failed", json!({})).await;
     done(&world, &take(&world, "do a").await, Json::Null).await;

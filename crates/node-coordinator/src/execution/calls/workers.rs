@@ -71,7 +71,11 @@ impl ReplyOnce<'_> {
             *costs_attempt |= self.request.filling.has_single_attempt(self.request.branch);
         }
         let is_blocked = matches!(ending, CallEnding::Blocked { .. });
-        let is_free_loss = matches!(ending, CallEnding::Lost { costs_attempt: false, .. });
+        let is_free_loss = matches!(
+            ending,
+            CallEnding::Lost { costs_attempt: false, .. }
+                | CallEnding::Returned(Returned { is_given_back: true, .. })
+        );
         let reply = match ending {
             CallEnding::Returned(Returned {
                 reply: Reply::Refused(refusal),
@@ -226,8 +230,14 @@ impl ReplyOnce<'_> {
         if let CallEnding::Returned(Returned { reply, is_given_back: true, .. }) = &mut ended.ending
             && !(verb == Verb::Do && self.request.filling.has_single_attempt(branch))
         {
-            // The only reply that costs no kind of call an attempt.
-            *reply = Reply::InProgress(0);
+            // It costs a step no try, and the next call still has a higher `attempt`, by which its
+            // function knows that an earlier one may have acted.
+            *reply = Reply::RetryAfter(RetryAfter {
+                detail: "its worker has stopped, and has given the call back".into(),
+                after_ms: 0,
+                may_be_done: true,
+                is_worked_on: true,
+            });
         }
         let described;
         let reply = match &ended.ending {
