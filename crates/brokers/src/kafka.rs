@@ -2,12 +2,15 @@
 
 mod check;
 mod consumer;
+mod fetchers;
+mod given_up;
 mod link;
 mod message;
 mod meter;
 mod publish;
 mod removed;
 mod start;
+mod topic;
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +20,10 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use self::link::{Cluster, Link, failure, only};
+use self::{
+    given_up::GivenUp,
+    link::{Cluster, Link, failure, only},
+};
 use crate::{
     Access, Broker, Consumer, Failure, Finding, FirstMessage, Outgoing, Pending, Settings, Start,
 };
@@ -31,14 +37,17 @@ const CLOSE_WITHIN: Duration = Duration::from_millis(1500);
 
 pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Broker>, String> {
     let (cluster, closed) = (Cluster::new(settings)?, watch::Sender::new(false));
-    Ok(Arc::new(Kafka { cluster, link: Mutex::new(None), closed }))
+    let given_up = GivenUp::new(cluster.timeout());
+    Ok(Arc::new(Kafka { cluster, link: Mutex::new(None), given_up, closed }))
 }
 
 struct Kafka {
     cluster: Cluster,
     /// For all but consumers. The first call that needs it makes it.
     link: Mutex<Option<Arc<Link>>>,
-    /// Each consumer's task holds a receiver until it has left its group.
+    given_up: GivenUp,
+    /// Each consumer's task holds a receiver until it has left its group, and each producer's that
+    /// has given-up tries until it has stopped sending them.
     closed: watch::Sender<bool>,
 }
 
@@ -73,7 +82,7 @@ impl Kafka {
         let link = self.link(deadline).await?;
         let answer = before(deadline, question(Arc::clone(&link))).await;
         if matches!(answer, Err(Failure::Unavailable(_))) {
-            link.end().await;
+            link.end();
         }
         answer
     }
@@ -95,7 +104,10 @@ impl Broker for Kafka {
             }
             let deadline = self.deadline();
             match self.link(deadline).await {
-                Ok(link) => publish::publish(&link, &messages, deadline).await,
+                Ok(link) => {
+                    let tries = self.given_up.begin_call(&link, self.closed.subscribe());
+                    publish::publish(&link, tries, &messages, deadline).await
+                }
                 Err(failure) => vec![Err(failure); messages.len()],
             }
         })
@@ -142,7 +154,15 @@ impl Broker for Kafka {
     }
 
     fn ping(&self) -> Pending<'_, Result<(), Failure>> {
-        Box::pin(self.ask(|link| async move { link.brokers().await.map(drop) }))
+        Box::pin(self.ask(|link| async move {
+            link.brokers().await?;
+            link.describe_troubled_topics().await;
+            Ok(())
+        }))
+    }
+
+    fn trouble(&self) -> Option<String> {
+        self.cluster.trouble()
     }
 
     fn check<'a>(&'a self, destinations: &'a [String]) -> Pending<'a, Vec<Finding>> {
@@ -158,7 +178,7 @@ impl Broker for Kafka {
             let closing = async {
                 let link = self.link.lock().await.take();
                 if let Some(link) = link {
-                    link.end().await;
+                    link.close().await;
                 }
                 self.closed.closed().await;
             };

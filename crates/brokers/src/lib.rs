@@ -103,6 +103,12 @@ pub trait Broker: Send + Sync {
     /// Whether the broker answers, and takes messages.
     fn ping(&self) -> Pending<'_, Result<(), Failure>>;
 
+    /// Why a destination took no messages when it was last used or pinged, although the broker
+    /// answered. It does not ask the broker.
+    fn trouble(&self) -> Option<String> {
+        None
+    }
+
     /// What can be seen of settings that lose messages, at the broker and at these destinations.
     fn check<'a>(&'a self, destinations: &'a [String]) -> Pending<'a, Vec<Finding>>;
 
@@ -139,6 +145,9 @@ pub trait Meter: Send + Sync {
 pub struct ReadProgress {
     /// The messages that are not acknowledged.
     pub waiting: u64,
+    /// Why a part of the destination cannot be read now. Its messages are not among those that
+    /// wait.
+    pub trouble: Option<String>,
     /// For each part of the destination: up to where it is acknowledged, and where it ends. An
     /// end that is not known is `u64::MAX`.
     parts: Vec<(u64, u64)>,

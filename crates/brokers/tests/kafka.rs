@@ -3,6 +3,7 @@
 mod access;
 mod groups;
 mod leaders;
+mod relayed;
 
 use std::{collections::BTreeSet, sync::Arc};
 

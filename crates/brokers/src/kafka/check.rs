@@ -1,13 +1,12 @@
 //! What can be seen of settings that lose messages.
 
-use std::collections::HashMap;
-
 use krafka::admin::{ConfigResource, TopicDescription};
 
-use super::link::Link;
+use super::{
+    link::Link,
+    topic::{ServerSettings as Settings, is_compacted, too_few_in_sync},
+};
 use crate::{Failure, Finding, Level};
-
-type Settings = HashMap<String, String>;
 
 pub(super) async fn check(link: &Link, topics: &[String]) -> Result<Vec<Finding>, Failure> {
     let brokers = link.brokers().await?;
@@ -66,7 +65,7 @@ fn of_topic(topic: &TopicDescription, settings: &Settings, broker: &Settings) ->
     warn(is_unclean, "unclean_election", "may get a leader that lacks messages", cure);
 
     let fact = "keeps only the last message of a key, and refuses those without one";
-    warn(super::link::is_compacted(settings), "compacted", fact, "set cleanup.policy=delete");
+    warn(is_compacted(settings), "compacted", fact, "set cleanup.policy=delete");
 
     let is_bounded = number(settings, "retention.bytes").is_some_and(|bytes| bytes >= 0);
     let fact = "drops its oldest messages when it is full, read or not";
@@ -81,6 +80,9 @@ fn of_topic(topic: &TopicDescription, settings: &Settings, broker: &Settings) ->
         let message = format!("the topic `{}` has a partition without a leader", topic.name);
         found.push(finding(Level::Error, "no_leader", message, "start the brokers that hold it"));
     }
+    let short = topic.partitions.iter().find_map(|one| too_few_in_sync(topic, one, settings));
+    let cure = "start the brokers that hold the partition's other replicas";
+    found.extend(short.map(|message| finding(Level::Error, "too_few_in_sync", message, cure)));
     found
 }
 

@@ -1,11 +1,15 @@
 //! A member of a consumer group.
 //!
 //! A task polls, and only while messages are wanted. Partitions move only during a poll, so a
-//! rebalance waits until the batch in hand is acknowledged.
+//! rebalance waits until the batch in hand is acknowledged. The group's client only holds the
+//! partitions, and commits; [`Fetchers`] read them.
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -13,18 +17,19 @@ use krafka::{
     CloseOptions, ConsumerRecord,
     admin::TopicDescription,
     consumer::{
-        AutoOffsetReset, Consumer as Client, ConsumerRebalanceListener, IsolationLevel,
-        OffsetAndMetadata, TopicPartition,
+        AutoOffsetReset, Consumer as Client, ConsumerRebalanceListener, OffsetAndMetadata,
+        TopicPartition,
     },
 };
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, mpsc, oneshot, watch},
-    time::{Instant, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 
 use super::{
     before, closed,
+    fetchers::{Fetched, Fetchers},
     link::{Cluster, Link, Offsets, failure},
     message::incoming,
     meter::GroupMeter,
@@ -40,10 +45,9 @@ const SESSION: Duration = Duration::from_secs(6);
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// How long subscribing waits for its partitions. Other members may take much longer.
 const JOIN_WITHIN: Duration = Duration::from_secs(3);
-/// The most messages of one poll, and of those that are read ahead.
-const BATCH: i32 = 1000;
-/// The most bytes of one answer of one broker, unless a single batch is larger.
-const FETCH_BYTES: i32 = 4 << 20;
+/// How often a waiting member lets its client take part in a rebalance. That sends no request
+/// unless a heartbeat has told of one.
+const REBALANCE_EVERY: Duration = Duration::from_millis(50);
 /// Its bit among the operations that a user may do.
 const READ_RIGHT: i32 = 1 << 3;
 
@@ -59,11 +63,12 @@ pub(super) async fn subscribe(
     if *is_closed.borrow() {
         return Err(closed());
     }
-    let (timeout, joined) = (cluster.timeout(), Arc::new(Notify::new()));
+    let (timeout, joined) = (cluster.timeout(), Arc::new(Rebalances::default()));
     let deadline = Instant::now() + timeout;
     let member = before(deadline, async {
-        // A broker answers in turn on each connection, so a poll would hold up publishers.
-        let link = Arc::new(cluster.connect().await?);
+        // A broker answers in turn on each connection, so a fetch would hold up other requests.
+        let (link, fetch_link) = tokio::try_join!(cluster.connect(), cluster.connect())?;
+        let (link, fetch_link) = (Arc::new(link), Arc::new(fetch_link));
         let topic = link.describe(topic).await?;
         check_may_read(&topic)?;
         start::commit(&link, &topic, group, begin).await?;
@@ -72,7 +77,14 @@ pub(super) async fn subscribe(
         client.subscribe([&topic.name]).await.map_err(|error| failure(&error))?;
         let positions = Positions::new(&topic.name, group);
         let (passed, looked) = (Arc::default(), Instant::now());
-        Ok(Member { link, client, topic, positions, passed, timeout, looked })
+        let share = Share {
+            fetchers: Fetchers::start(&fetch_link, &topic, &[], &Offsets::new()),
+            link: fetch_link,
+            partitions: Vec::new(),
+            next: Offsets::new(),
+        };
+        let (group, rebalances) = (group.into(), Arc::clone(&joined));
+        Ok(Member { link, client, group, rebalances, topic, share, positions, passed, looked })
     })
     .await?;
     let ((wishes, wished), client) = (mpsc::unbounded_channel(), Arc::clone(&member.client));
@@ -81,7 +93,7 @@ pub(super) async fn subscribe(
     tokio::spawn(member.run(wished, is_closed));
     let (ahead, taken) = (VecDeque::new(), HashMap::new());
     let mut reader = Reader { client, wishes, wish: None, ahead, taken, meter, timeout };
-    let joined = timeout_at(deadline.min(Instant::now() + JOIN_WITHIN), joined.notified());
+    let joined = timeout_at(deadline.min(Instant::now() + JOIN_WITHIN), joined.assigned.notified());
     tokio::select! {
         _ = joined => {}
         filled = reader.fill() => filled?,
@@ -92,15 +104,12 @@ pub(super) async fn subscribe(
 async fn client(link: &Link, group: &str, joined: Joined) -> krafka::Result<Client> {
     (link.kafka.consumer(group))
         .enable_auto_commit(false)
-        // For an added partition, or an offset that retention has passed. Never skip ahead.
         .auto_offset_reset(AutoOffsetReset::Earliest)
-        .isolation_level(IsolationLevel::ReadCommitted)
         .session_timeout(SESSION)
         .heartbeat_interval(Duration::from_millis(500))
-        .max_poll_records(BATCH)
-        .max_buffered_records(BATCH)
-        .fetch_max_bytes(FETCH_BYTES)
-        .fetch_max_wait(Duration::from_millis(500).min(link.timeout / 2))
+        // It fetches once before its new partitions can be paused, and that is thrown away.
+        .max_poll_records(1)
+        .max_partition_fetch_bytes(1)
         .rebalance_listener(joined)
         .metrics_push(false)
         .build()
@@ -118,27 +127,59 @@ fn check_may_read(topic: &TopicDescription) -> Result<(), Failure> {
     }
 }
 
-/// Tells when the group has shared out its partitions.
-struct Joined(Arc<Notify>);
+/// What the group has done to a member's partitions.
+#[derive(Default)]
+struct Rebalances {
+    /// Tells when the group has shared out its partitions.
+    assigned: Notify,
+    has_changed: AtomicBool,
+}
+
+struct Joined(Arc<Rebalances>);
 
 impl ConsumerRebalanceListener for Joined {
     async fn on_partitions_assigned<'a>(&'a self, _: &'a [TopicPartition]) {
-        self.0.notify_one();
+        self.0.has_changed.store(true, Ordering::SeqCst);
+        self.0.assigned.notify_one();
     }
 
-    async fn on_partitions_revoked<'a>(&'a self, _: &'a [TopicPartition]) {}
+    async fn on_partitions_revoked<'a>(&'a self, _: &'a [TopicPartition]) {
+        self.0.has_changed.store(true, Ordering::SeqCst);
+    }
+
+    async fn on_partitions_lost<'a>(&'a self, _: &'a [TopicPartition]) {
+        self.0.has_changed.store(true, Ordering::SeqCst);
+    }
+}
+
+/// The partitions that the group has given to a member.
+struct Share {
+    /// Only for fetches.
+    link: Arc<Link>,
+    partitions: Vec<i32>,
+    /// The offsets after what was polled.
+    next: Offsets,
+    fetchers: Fetchers,
+}
+
+impl Share {
+    fn fetch_anew(&mut self, topic: &TopicDescription) {
+        self.fetchers = Fetchers::start(&self.link, topic, &self.partitions, &self.next);
+    }
 }
 
 /// The task's side.
 struct Member {
     link: Arc<Link>,
     client: Arc<Client>,
+    group: String,
+    rebalances: Arc<Rebalances>,
     /// As it was at the last look.
     topic: TopicDescription,
+    share: Share,
     positions: Positions,
     /// For the meter.
     passed: Arc<Mutex<Offsets>>,
-    timeout: Duration,
     looked: Instant,
 }
 
@@ -164,7 +205,7 @@ impl Member {
             () = serving => {}
             true = closing => {}
         }
-        drop(wishes);
+        drop((wishes, self.share));
         if let Err(error) = self.client.close_with(CloseOptions::new().timeout(SESSION)).await {
             tracing::debug!(%error, "cannot leave Kafka's group");
         }
@@ -172,36 +213,59 @@ impl Member {
 
     async fn poll(&mut self) -> Polled {
         loop {
-            let positions = self.client.lag().await.into_iter();
-            let positions = positions.filter_map(|(at, lag)| Some((at.partition, lag.position?)));
-            *self.passed.lock() = positions.collect();
+            self.passed.lock().clone_from(&self.share.next);
             if self.looked.elapsed() >= LOOK_EVERY {
                 self.look().await?;
             }
-            let records = self.client.poll(LOOK_EVERY).await.map_err(|error| failure(&error))?;
+            self.follow_group().await?;
+            let Ok(fetched) = timeout(REBALANCE_EVERY, self.share.fetchers.next()).await else {
+                continue;
+            };
+            let Fetched { records, positions } = fetched?;
+            self.share.next.extend(positions);
             if !records.is_empty() {
-                let following = self.positions.follow(&self.link, &records);
-                before(Instant::now() + self.timeout, following).await?;
+                let deadline = self.deadline();
+                before(deadline, self.positions.follow(&self.link, &records)).await?;
                 return Ok(records);
             }
         }
+    }
+
+    fn deadline(&self) -> Instant {
+        Instant::now() + self.link.timeout
+    }
+
+    /// Takes part in a rebalance, and then goes on from the group's offsets.
+    async fn follow_group(&mut self) -> Result<(), Failure> {
+        self.client.poll(Duration::ZERO).await.map_err(|error| failure(&error))?;
+        if !self.rebalances.has_changed.swap(false, Ordering::SeqCst) {
+            return Ok(());
+        }
+        let name = &self.topic.name;
+        let assigned = self.client.assignment().await.remove(name).unwrap_or_default();
+        self.client.pause(name, &assigned).await;
+        let places: Vec<_> = assigned.iter().map(|at| TopicPartition::new(name, *at)).collect();
+        self.share.next = match places.is_empty() {
+            true => Offsets::new(),
+            false => before(self.deadline(), self.link.committed(&places, &self.group)).await?,
+        };
+        self.share.partitions = assigned;
+        self.share.fetch_anew(&self.topic);
+        Ok(())
     }
 
     /// A poll reports neither a broker that is down nor a topic that is gone, and never takes up
     /// added partitions. Subscribing again does. It also stays with a leader that has crashed.
     async fn look(&mut self) -> Result<(), Failure> {
         let TopicDescription { name, topic_id, partitions, .. } = &self.topic;
-        let now = before(Instant::now() + self.timeout, self.link.describe(name)).await?;
+        let now = before(self.deadline(), self.link.describe(name)).await?;
         if (now.topic_id, now.partitions.len()) != (*topic_id, partitions.len()) {
             return Err(Failure::Unavailable(format!("the topic `{name}` has new partitions")));
         }
         check_may_read(&now)?;
-        if let Some(offline) = now.partitions.iter().find(|one| one.leader.is_none()) {
-            let why = format!("partition {} of `{name}` has no leader", offline.partition);
-            return Err(Failure::Unavailable(why));
-        }
         if leaders(&now) != leaders(&self.topic) {
-            self.link.kafka.rebootstrap().await;
+            tokio::join!(self.link.kafka.rebootstrap(), self.share.link.kafka.rebootstrap());
+            self.share.fetch_anew(&now);
         }
         (self.topic, self.looked) = (now, Instant::now());
         Ok(())

@@ -10,8 +10,9 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use krafka::{
-    CloseOptions, KrafkaError,
+    CloseOptions, KrafkaError, ProtocolErrorKind,
     admin::{
         AdminClient, ConfigResource, ListConsumerGroupOffsetsOptions, ListOffsetsOptions,
         OffsetSpec, TopicDescription,
@@ -22,18 +23,22 @@ use krafka::{
     producer::{Acks, Producer},
 };
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
+use super::{
+    given_up::TRIED_FOR,
+    topic::{ServerSettings, Topic},
+};
 use crate::{Failure, Settings, address::Address, tls};
 
-/// Kafka's default for `max.message.bytes`, taken if the user may not read the topic's.
-const USUAL_BYTES: usize = 1_048_588;
-/// Half of a producer's buffer.
-const MOST_BYTES: usize = 16 << 20;
 /// The largest batch of several messages.
 const BATCH_BYTES: usize = 256 << 10;
-/// How long what is known of a topic is trusted.
-const FRESH: Duration = Duration::from_secs(5);
+/// Azure drops a connection that is idle for four minutes, and tells neither side.
+const IDLE_MAX: Duration = Duration::from_secs(180);
+/// Most topics of which it is remembered that they take no messages.
+const TROUBLED_MAX: usize = 100;
+
+/// By topic, why one of its partitions takes no messages. It outlives a link.
+type Troubles = Arc<Mutex<BTreeMap<String, String>>>;
 
 type Sasl = fn(String, String) -> AuthConfig;
 
@@ -42,6 +47,7 @@ pub(super) struct Cluster {
     settings: Settings,
     address: Address,
     sasl: Sasl,
+    troubles: Troubles,
 }
 
 impl Cluster {
@@ -73,11 +79,16 @@ impl Cluster {
         if tls::is_wanted(&settings) {
             tls::config(&settings)?;
         }
-        Ok(Self { settings, address, sasl })
+        Ok(Self { settings, address, sasl, troubles: Arc::default() })
     }
 
     pub fn timeout(&self) -> Duration {
         self.settings.timeout
+    }
+
+    /// Why one of the topics that were published to takes no messages.
+    pub fn trouble(&self) -> Option<String> {
+        self.troubles.lock().values().next().cloned()
     }
 
     /// Opens connections of their own, with the secret and certificates as they are now.
@@ -89,6 +100,7 @@ impl Cluster {
             // Leaves time for another host if one is silent.
             .connect_timeout(timeout / 2)
             .request_timeout(timeout)
+            .connections_max_idle(Some(IDLE_MAX))
             .allow_auto_create_topics(false)
             .connect()
             .await
@@ -98,13 +110,14 @@ impl Cluster {
             kafka,
             timeout,
             topics: Mutex::default(),
+            troubles: Arc::clone(&self.troubles),
             producers: Mutex::default(),
             has_ended: AtomicBool::new(false),
         })
     }
 
     fn security(&self) -> Result<AuthConfig, Failure> {
-        let Self { settings, address, sasl } = self;
+        let Self { settings, address, sasl, .. } = self;
         let login = match &address.user {
             None => AuthConfig::plaintext(),
             Some(user) => match address.secret(settings).map_err(Failure::Unavailable)? {
@@ -126,13 +139,14 @@ impl Cluster {
     }
 }
 
-/// Connections to the brokers. After a failure it is ended and replaced, so that nothing old is
-/// sent later, and the secret is read again.
+/// Connections to the brokers. After a failure it is ended and replaced, so that the secret is read
+/// again, and new messages do not share a producer with given-up ones.
 pub(super) struct Link {
     pub kafka: krafka::Kafka,
     pub admin: AdminClient,
     pub timeout: Duration,
-    topics: Mutex<HashMap<String, Topic>>,
+    topics: Mutex<HashMap<String, Arc<Topic>>>,
+    troubles: Troubles,
     /// By the size of their batches. `krafka` splits a batch that is too large only twice, and then
     /// fails its messages, so a topic with a low limit needs small batches.
     producers: Mutex<HashMap<usize, Arc<Producer>>>,
@@ -142,34 +156,29 @@ pub(super) struct Link {
 /// By the number of the partition.
 pub(super) type Offsets = BTreeMap<i32, i64>;
 
-/// What publishing needs to know of a topic.
-#[derive(Clone, Copy)]
-pub(super) struct Topic {
-    pub most_bytes: usize,
-    pub is_compacted: bool,
-    partitions: usize,
-    seen: Instant,
-}
-
 impl Link {
     pub fn has_ended(&self) -> bool {
         self.has_ended.load(Ordering::SeqCst)
     }
 
-    /// Fails the messages that are not acknowledged yet, and sends no more.
-    pub async fn end(&self) {
+    /// Lets later calls make a new link. Those that use this one go on.
+    pub fn end(&self) {
         self.has_ended.store(true, Ordering::SeqCst);
+    }
+
+    /// Fails the messages that are not acknowledged yet, and sends no more.
+    pub async fn close(&self) {
+        self.end();
         let producers = std::mem::take(&mut *self.producers.lock());
-        for producer in producers.into_values() {
-            // An error says that messages were left, which their publishers hear.
-            let _ = producer.close_with(CloseOptions::new().timeout(Duration::ZERO)).await;
-        }
+        let at_once = || CloseOptions::new().timeout(Duration::ZERO);
+        // An error says that messages were left, which their publishers hear.
+        join_all(producers.values().map(|producer| producer.close_with(at_once()))).await;
     }
 
     /// As [`failure`]. After a login that failed, the next call makes a new link.
     pub fn failure(&self, error: &KrafkaError) -> Failure {
         if error.is_fatal() {
-            self.has_ended.store(true, Ordering::SeqCst);
+            self.end();
         }
         match failure(error) {
             // It could log in once. Only a new link, with the secret of now, can tell.
@@ -182,12 +191,25 @@ impl Link {
 
     /// The ids of the brokers that are up.
     pub async fn brokers(&self) -> Result<Vec<i32>, Failure> {
-        let cluster = self.admin.describe_cluster(Default::default()).await;
-        let brokers = cluster.map_err(|error| self.failure(&error))?.brokers;
-        match brokers.is_empty() {
-            true => Err(Failure::Unavailable("Kafka has no broker that takes messages".into())),
-            false => Ok(brokers.iter().map(|broker| broker.id).collect()),
+        let brokers = match self.admin.describe_cluster(Default::default()).await {
+            Ok(cluster) => Ok(cluster.brokers.iter().map(|broker| broker.id).collect()),
+            Err(error) if is_unsupported(&error) => self.brokers_of_metadata().await,
+            Err(error) => Err(error),
+        };
+        let brokers: Vec<i32> = brokers.map_err(|error| self.failure(&error))?;
+        if brokers.is_empty() {
+            return Err(Failure::Unavailable("Kafka has no broker that takes messages".into()));
         }
+        Ok(brokers)
+    }
+
+    /// Uses only the request `Metadata`, which every server has, but which also lists all topics.
+    async fn brokers_of_metadata(&self) -> krafka::Result<Vec<i32>> {
+        self.admin.list_topics(Default::default()).await?;
+        let reader = self.kafka.consumer_without_group().metrics_push(false).build().await?;
+        let known = reader.fetch_metadata(None).await;
+        reader.close().await?;
+        Ok(known?.brokers.iter().map(krafka::BrokerInfo::id).collect())
     }
 
     pub async fn describe(&self, topic: &str) -> Result<TopicDescription, Failure> {
@@ -210,6 +232,9 @@ impl Link {
         partitions: &[TopicPartition],
         which: OffsetSpec,
     ) -> Result<Offsets, Failure> {
+        if partitions.is_empty() {
+            return Ok(Offsets::new());
+        }
         let places: Vec<_> = partitions.iter().map(|at| (at.clone(), which)).collect();
         let listed = all(self.admin.list_offsets(places, ListOffsetsOptions::default()).await);
         let listed = listed.map_err(|error| failure(&error))?.into_iter();
@@ -228,42 +253,54 @@ impl Link {
         Ok(listed.filter_map(|(at, listed)| Some((at.partition, listed.offset?))).collect())
     }
 
-    /// The settings of a topic or broker; `None` if the user may not read them.
-    pub async fn settings(
-        &self,
-        of: ConfigResource,
-    ) -> Result<Option<HashMap<String, String>>, Failure> {
-        use ErrorCode::{ClusterAuthorizationFailed, TopicAuthorizationFailed};
+    /// The settings of a topic or broker; `None` if the user may not read them, or if the server,
+    /// as some managed ones, does not tell them.
+    pub async fn settings(&self, of: ConfigResource) -> Result<Option<ServerSettings>, Failure> {
+        use ErrorCode::{ClusterAuthorizationFailed, InvalidRequest, TopicAuthorizationFailed};
         match only(self.admin.describe_configs([of], Default::default()).await) {
             Ok(all) => {
                 Ok(Some(all.into_iter().filter_map(|one| Some((one.name, one.value?))).collect()))
             }
+            Err(error) if is_unsupported(&error) => Ok(None),
             Err(error) => match code(&error) {
-                Some(TopicAuthorizationFailed | ClusterAuthorizationFailed) => Ok(None),
+                Some(TopicAuthorizationFailed | ClusterAuthorizationFailed | InvalidRequest) => {
+                    Ok(None)
+                }
                 _ => Err(self.failure(&error)),
             },
         }
     }
 
-    pub async fn topic(&self, name: &str) -> Result<Topic, Failure> {
-        let is_fresh = |topic: &Topic| topic.seen.elapsed() < FRESH;
-        if let Some(topic) = self.topics.lock().get(name).copied().filter(is_fresh) {
-            return Ok(topic);
+    pub async fn topic(&self, name: &str) -> Result<Arc<Topic>, Failure> {
+        if let Some(topic) = self.topics.lock().get(name).filter(|topic| topic.is_fresh()) {
+            return Ok(Arc::clone(topic));
         }
-        let partitions = self.describe(name).await?.partitions.len();
+        let described = self.describe(name).await.inspect_err(|failure| {
+            if matches!(failure, Failure::Refused(_)) {
+                self.troubles.lock().remove(name);
+            }
+        })?;
         let settings = self.settings(ConfigResource::topic(name)).await?;
-        let is_compacted = settings.as_ref().is_some_and(is_compacted);
-        let limit = settings.and_then(|all| all.get("max.message.bytes")?.parse().ok());
-        let most_bytes = limit.unwrap_or(USUAL_BYTES).min(MOST_BYTES);
-        let topic = Topic { most_bytes, is_compacted, partitions, seen: Instant::now() };
+        let topic = Arc::new(Topic::new(&described, settings.as_ref()));
+        let mut troubles = self.troubles.lock();
+        troubles.remove(name);
+        if let Some(why) = topic.trouble().filter(|_| troubles.len() < TROUBLED_MAX) {
+            troubles.insert(name.into(), why.clone());
+        }
         let mut topics = self.topics.lock();
-        topics.retain(|_, topic| is_fresh(topic));
-        topics.insert(name.into(), topic);
+        topics.retain(|_, topic| topic.is_fresh());
+        topics.insert(name.into(), Arc::clone(&topic));
         Ok(topic)
     }
 
+    /// Finds out which topics take messages again, also if none are published.
+    pub async fn describe_troubled_topics(&self) {
+        let names: Vec<String> = self.troubles.lock().keys().cloned().collect();
+        join_all(names.iter().map(|name| self.topic(name))).await;
+    }
+
     /// The producer for a topic, and what the topic takes.
-    pub async fn producer(&self, name: &str) -> Result<(Arc<Producer>, Topic), Failure> {
+    pub async fn producer(&self, name: &str) -> Result<(Arc<Producer>, Arc<Topic>), Failure> {
         let topic = self.topic(name).await?;
         let batch_bytes = 1 << topic.most_bytes.clamp(1, BATCH_BYTES).ilog2();
         let known = self.producers.lock().get(&batch_bytes).cloned();
@@ -273,7 +310,7 @@ impl Link {
         };
         // Keys follow added partitions now, and not when the producer happens to hear of them.
         let routed = producer.partitions_for(name).await.map_err(|error| self.failure(&error))?;
-        if routed.len() != topic.partitions {
+        if routed.len() != topic.partitions() {
             self.topics.lock().remove(name);
             self.kafka.rebootstrap().await;
         }
@@ -287,26 +324,31 @@ impl Link {
             .batch_size(batch_bytes)
             // Messages gather while the batch before them is on its way.
             .linger(Duration::ZERO)
-            // The caller's deadline comes first. Else a batch could expire, and the next be sent.
-            .delivery_timeout(self.timeout * 2)
+            // The producer is closed before that. Else a batch could expire, and the next be sent.
+            .delivery_timeout(TRIED_FOR + self.timeout * 4)
             .max_block(self.timeout * 2)
             .metrics_push(false);
         let new = Arc::new(producer.build().await.map_err(|error| self.failure(&error))?);
         let first = {
             let mut producers = self.producers.lock();
-            let entry = (!self.has_ended()).then(|| producers.entry(batch_bytes));
-            entry.map(|entry| Arc::clone(entry.or_insert_with(|| Arc::clone(&new))))
+            Arc::clone(producers.entry(batch_bytes).or_insert_with(|| Arc::clone(&new)))
         };
-        if !first.as_ref().is_some_and(|first| Arc::ptr_eq(first, &new)) {
+        if !Arc::ptr_eq(&first, &new) {
             // It has sent nothing.
             let _ = new.close().await;
         }
-        first.ok_or_else(super::closed)
+        Ok(first)
     }
 }
 
 pub(super) fn partitions(topic: &TopicDescription) -> Vec<TopicPartition> {
     topic.partitions.iter().map(|one| TopicPartition::new(&topic.name, one.partition)).collect()
+}
+
+/// The partitions that have a leader. Only these can be asked for their offsets.
+pub(super) fn led_partitions(topic: &TopicDescription) -> Vec<TopicPartition> {
+    let led = topic.partitions.iter().filter(|one| one.leader.is_some());
+    led.map(|one| TopicPartition::new(&topic.name, one.partition)).collect()
 }
 
 /// The answer to a question about one thing.
@@ -324,9 +366,10 @@ pub(super) fn all<T>(
     answers?.into_iter().map(|(partition, answer)| Ok((partition, answer?))).collect()
 }
 
-/// Whether a topic with these settings keeps only the last message of each key.
-pub(super) fn is_compacted(settings: &HashMap<String, String>) -> bool {
-    settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+/// Whether the server lacks a request.
+fn is_unsupported(error: &KrafkaError) -> bool {
+    error.protocol_error_kind() == Some(ProtocolErrorKind::UnknownApiVersion)
+        || code(error) == Some(ErrorCode::UnsupportedVersion)
 }
 
 pub(super) fn check_topic(topic: &str) -> Result<(), Failure> {

@@ -8,7 +8,8 @@ use tokio::time::Instant;
 
 use super::{
     before,
-    link::{Link, Offsets, partitions},
+    link::{Link, Offsets, led_partitions},
+    topic::leaderless,
 };
 use crate::{Failure, Meter, Pending, ReadProgress};
 
@@ -26,7 +27,8 @@ impl Meter for GroupMeter {
     fn progress(&self) -> Pending<'_, Result<ReadProgress, Failure>> {
         let Self { link, topic, group, passed } = self;
         Box::pin(before(Instant::now() + link.timeout, async move {
-            let partitions = partitions(topic);
+            let now = link.describe(&topic.name).await?;
+            let partitions = led_partitions(&now);
             // The end includes what waits behind an open transaction.
             let (ends, starts, committed) = tokio::try_join!(
                 link.offsets(&partitions, OffsetSpec::Latest),
@@ -34,14 +36,16 @@ impl Meter for GroupMeter {
                 link.committed(&partitions, group),
             )?;
             let passed = passed.lock();
-            let part = |(at, end): (i32, i64)| {
+            let count = |offset: &i64| u64::try_from(*offset).unwrap_or(0);
+            let (mut parts, mut waiting) = (Vec::new(), 0);
+            for at in topic.partitions.iter().map(|one| one.partition) {
                 let read = [&starts, &committed, &*passed].map(|it| it.get(&at)).into_iter().max();
-                let count = |offset: i64| u64::try_from(offset).unwrap_or(0);
-                (read.flatten().map_or(0, |read| count(*read)), count(end))
-            };
-            let parts: Vec<_> = ends.into_iter().map(part).collect();
-            let waiting = parts.iter().map(|(read, end)| end.saturating_sub(*read)).sum();
-            Ok(ReadProgress { waiting, parts })
+                let (read, end) = (read.flatten().map_or(0, count), ends.get(&at).map(count));
+                waiting += end.map_or(0, |end| end.saturating_sub(read));
+                parts.push((read, end.unwrap_or(u64::MAX)));
+            }
+            let trouble = now.partitions.iter().find_map(|one| leaderless(&now, one));
+            Ok(ReadProgress { waiting, trouble, parts })
         }))
     }
 }

@@ -3,20 +3,23 @@
 use std::collections::{HashMap, HashSet};
 
 use krafka::{
-    KrafkaError, Record,
+    Record,
     producer::{DeliveryHandle, Producer},
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::{
     CONTENT_TYPE, ID, before,
-    link::{Link, Topic},
+    given_up::{EarlierTry, Tries},
+    link::Link,
+    topic::Topic,
 };
 use crate::{Failure, Outgoing};
 
-pub(super) async fn publish(
+pub(super) async fn publish<'a>(
     link: &Link,
-    messages: &[Outgoing],
+    mut tries: Tries<'a>,
+    messages: &'a [Outgoing],
     deadline: Instant,
 ) -> Vec<Result<(), Failure>> {
     let mut producers = HashMap::new();
@@ -25,45 +28,57 @@ pub(super) async fn publish(
             producers.insert(to, before(deadline, link.producer(to)).await);
         }
     }
-    let mut is_broken = producers.values().any(|one| matches!(one, Err(Failure::Unavailable(_))));
+    if producers.values().any(|one| matches!(one, Err(Failure::Unavailable(_)))) {
+        link.end();
+    }
     let (mut queued, mut stopped) = (Vec::with_capacity(messages.len()), HashSet::new());
     for message in messages {
         let key = message.key.as_ref().map(|key| (&message.to, key));
-        let one = match &producers[&message.to] {
+        let number_of_try = match &producers[&message.to] {
             Err(failure) => Err(failure.clone()),
             Ok(_) if key.is_some_and(|key| stopped.contains(&key)) => {
                 Err(Failure::Unavailable("an earlier message with its key was not sent".into()))
             }
-            Ok((producer, topic)) => before(deadline, queue(link, producer, *topic, message)).await,
+            Ok((producer, topic)) => match tries.earlier(message) {
+                EarlierTry::Stored => Ok(None),
+                EarlierTry::Open => Err(behind_open_try(topic, message)),
+                EarlierTry::None => before(deadline, queue(link, producer, topic, message))
+                    .await
+                    .map(|delivery| Some(tries.add(message, delivery))),
+            },
         };
-        stopped.extend(key.filter(|_| one.is_err()));
-        queued.push(one);
+        stopped.extend(key.filter(|_| number_of_try.is_err()));
+        queued.push(number_of_try);
     }
     let mut results = Vec::with_capacity(messages.len());
-    for one in queued {
-        results.push(match one {
-            Err(failure) => Err(failure),
-            Ok(delivery) => match timeout_at(deadline, delivery).await {
-                Ok(answer) => answer.map(drop).map_err(|error| after_sending(link, &error)),
-                Err(_) => Err(Failure::Unknown("Kafka has not acknowledged it in time".into())),
-            },
+    for number_of_try in queued {
+        results.push(match number_of_try {
+            Ok(Some(number)) => tries.answer(number, deadline).await,
+            other => other.map(drop),
         });
     }
-    is_broken |= results.iter().any(|result| matches!(result, Err(Failure::Unknown(_))));
-    if is_broken {
-        link.end().await;
-    }
     results
+}
+
+/// The failure of a message that waits for the answer to an earlier try, with the cause if that
+/// is known.
+fn behind_open_try(topic: &Topic, message: &Outgoing) -> Failure {
+    topic.partition_for(message).err().unwrap_or_else(|| {
+        let cause = topic.trouble().or(topic.doubt.as_ref()).map(|why| format!("; {why}"));
+        let fact = "Kafka has not answered an earlier try of this message or its key yet";
+        Failure::Unavailable(format!("{fact}{}", cause.unwrap_or_default()))
+    })
 }
 
 /// A message that fails here, or is given up here, is not sent.
 async fn queue(
     link: &Link,
     producer: &Producer,
-    Topic { most_bytes, is_compacted, .. }: Topic,
+    topic: &Topic,
     message: &Outgoing,
 ) -> Result<DeliveryHandle, Failure> {
     let (Outgoing { to, .. }, size) = (message, message.size());
+    let Topic { most_bytes, is_compacted, .. } = *topic;
     if size > most_bytes {
         return Err(Failure::Refused(format!(
             "the message has {size} bytes, and the topic `{to}` takes {most_bytes}"
@@ -78,6 +93,9 @@ async fn queue(
     if let Some(key) = &message.key {
         record = record.key(key.clone());
     }
+    if let Some(partition) = topic.partition_for(message)? {
+        record = record.partition(partition);
+    }
     for (name, value) in [(ID, &message.id), (CONTENT_TYPE, &message.content_type)] {
         if !value.is_empty() {
             record = record.header(name, value.clone());
@@ -88,12 +106,4 @@ async fn queue(
     }
     record.validate().map_err(|error| Failure::Refused(format!("Kafka: {error}")))?;
     producer.enqueue(record).await.map_err(|error| link.failure(&error))
-}
-
-/// An earlier try may have been stored, whatever the last one was told.
-fn after_sending(link: &Link, error: &KrafkaError) -> Failure {
-    match link.failure(error) {
-        Failure::Unavailable(text) => Failure::Unknown(text),
-        other => other,
-    }
 }

@@ -6,7 +6,10 @@ use krafka::{
     error::ErrorCode,
 };
 
-use super::link::{Link, Offsets, all, code, failure, partitions};
+use super::{
+    link::{Link, Offsets, all, code, failure, led_partitions, partitions},
+    topic::leaderless,
+};
 use crate::{Failure, FirstMessage, Start};
 
 /// The id of a topic, and the end of each partition. A topic that is made again has another id.
@@ -14,8 +17,15 @@ type End = ([u8; 16], Offsets);
 
 pub(super) async fn end(link: &Link, topic: &str) -> Result<String, Failure> {
     let topic = link.describe(topic).await?;
-    let end: End = (topic.topic_id, link.offsets(&partitions(&topic), OffsetSpec::Latest).await?);
+    let end: End = (topic.topic_id, ends(link, &topic).await?);
     Ok(serde_json::to_string(&end).expect("numbers can be written as JSON"))
+}
+
+async fn ends(link: &Link, topic: &TopicDescription) -> Result<Offsets, Failure> {
+    match topic.partitions.iter().find_map(|one| leaderless(topic, one)) {
+        Some(why) => Err(Failure::Unavailable(format!("its end is not known: {why}"))),
+        None => link.offsets(&partitions(topic), OffsetSpec::Latest).await,
+    }
 }
 
 /// Commits where a new group begins. Left to the client, "the end" would move with every restart
@@ -32,20 +42,22 @@ pub(super) async fn commit(
     }
     let skipped = match begin {
         FirstMessage::At(Start::Oldest) => None,
-        FirstMessage::At(Start::Newest) => {
-            Some(link.offsets(&partitions, OffsetSpec::Latest).await?)
-        }
+        FirstMessage::At(Start::Newest) => Some(ends(link, topic).await?),
         FirstMessage::After(end) => {
             let end = serde_json::from_str::<End>(end).ok();
             end.filter(|(id, _)| *id == topic.topic_id).map(|(_, offsets)| offsets)
         }
     };
-    let first =
-        link.offsets(&partitions, OffsetSpec::Earliest).await?.into_iter().map(|(at, oldest)| {
-            let after = skipped.as_ref().and_then(|skipped| skipped.get(&at));
-            (TopicPartition::new(&topic.name, at), after.map_or(oldest, |after| oldest.max(*after)))
-        });
-    let first: Vec<_> = first.collect();
+    // A partition without a leader and without an offset is read from its oldest message later.
+    let mut first = link.offsets(&led_partitions(topic), OffsetSpec::Earliest).await?;
+    for (at, after) in skipped.iter().flatten() {
+        let offset = first.entry(*at).or_default();
+        *offset = (*offset).max(*after);
+    }
+    let first: Vec<_> = first
+        .into_iter()
+        .map(|(at, offset)| (TopicPartition::new(&topic.name, at), offset))
+        .collect();
     match all(link.admin.alter_consumer_group_offsets(group, first, Default::default()).await) {
         Ok(_) => Ok(()),
         // Kafka takes such a commit only for a group without members.

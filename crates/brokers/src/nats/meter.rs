@@ -30,7 +30,8 @@ impl Meter for ConsumerMeter {
                 number(&of_consumer["num_pending"]) + number(&of_consumer["num_ack_pending"]);
             // The stream's last messages may have other subjects.
             let floor = number(&of_consumer["ack_floor"]["stream_seq"]);
-            Ok(ReadProgress { waiting, parts: vec![(if waiting == 0 { end } else { floor }, end)] })
+            let parts = vec![(if waiting == 0 { end } else { floor }, end)];
+            Ok(ReadProgress { waiting, trouble: None, parts })
         })
     }
 }

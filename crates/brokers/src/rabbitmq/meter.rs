@@ -81,7 +81,7 @@ impl Meter for Arc<QueueMeter> {
                 None => (0, in_hand >= u64::from(PREFETCH)),
             };
             let end = if may_be_more { u64::MAX } else { received + ready };
-            Ok(ReadProgress { waiting: in_hand + ready, parts: vec![(read, end)] })
+            Ok(ReadProgress { waiting: in_hand + ready, trouble: None, parts: vec![(read, end)] })
         })
     }
 }

@@ -200,12 +200,12 @@ impl Recovery {
     ) -> Vec<wire::Resource> {
         let stuck_at = |name: &str| Some(stuck?.get(name).copied().unwrap_or_default());
         let unfit = |name: &str| self.health.lock().get(name)?.unfit.clone();
-        let unread = |name: &str| self.resources.publisher(name)?.replies_fault.lock().clone();
+        let at_broker = |name: &str| self.resources.publisher(name)?.trouble();
         let resources = self.resources.listed();
         let view = |(name, resource): (&String, &Arc<Resource>)| wire::Resource {
             stuck: stuck_at(name),
             oldest_in_doubt_ms: self.oldest_in_doubt_ms(name),
-            unfit: unfit(name).or_else(|| unread(name).filter(|_| !resource.is_down())),
+            unfit: unfit(name).or_else(|| at_broker(name).filter(|_| !resource.is_down())),
             ..resource.view()
         };
         resources.map(view).collect()

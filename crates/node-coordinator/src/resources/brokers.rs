@@ -81,6 +81,11 @@ impl Publisher {
         self.named.lock().extend(destinations);
     }
 
+    /// Why the replies cannot be read, or a destination takes no messages.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        self.replies_fault.lock().clone().or_else(|| self.broker.trouble())
+    }
+
     /// What is known of a destination. A broker that `is_down` is not asked.
     pub(crate) async fn destination(&self, to: &str, is_down: bool) -> Destination {
         match is_down {

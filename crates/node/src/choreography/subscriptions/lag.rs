@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
 use handfast_brokers::{Meter, ReadProgress};
-use handfast_node_features::events::groups::BrokerProgress;
+use handfast_node_features::events::groups::{BrokerProgress, SubscriptionPart};
 use handfast_runtime::now_ms;
 
 use super::subscriber::Subscriber;
@@ -21,9 +21,16 @@ pub(super) async fn measure(subscriber: &Subscriber, meter: Option<Box<dyn Meter
         tokio::time::sleep(MEASURE_EVERY).await;
         let (asked_ms, mut at) = (now_ms(), groups.at_broker(&settings.name));
         let measured = meter.progress().await;
-        at.waiting = measured.as_ref().ok().map(|progress| progress.waiting);
+        let whole = measured.as_ref().ok().filter(|progress| progress.trouble.is_none());
+        at.waiting = whole.map(|progress| progress.waiting);
         match measured {
-            Ok(now) => catch_up(&mut at, &mut behind, (asked_ms, now)),
+            Ok(now) => {
+                let origin = subscriber.origin();
+                let partly = |why| format!("a part of {origin} is not read: {why}");
+                let trouble = now.trouble.as_ref().map(partly);
+                groups.set_trouble(&settings.name, SubscriptionPart::Broker, trouble);
+                catch_up(&mut at, &mut behind, (asked_ms, now));
+            }
             Err(why) => tracing::debug!(subscription = settings.name, %why, "no lag is known"),
         }
         groups.set_at_broker(&settings.name, at);
