@@ -203,6 +203,7 @@ impl Step<'_> {
                 }
                 Err(refusal) => refusal,
             },
+            Ask::Postpone { lease, reasons, after_ms } => self.postpone(lease, reasons, after_ms),
             Ask::Renew { lease } => self.renew(lease),
             Ask::Retry { key: Some(key) } => self.retry(&key),
             Ask::Retry { key: None } => self.retry_all(),
@@ -357,6 +358,22 @@ impl Step<'_> {
                 Answer::Parked
             }
         }
+    }
+
+    fn postpone(
+        &mut self,
+        token: u64,
+        reasons: BTreeMap<EventKey, Box<str>>,
+        after_ms: u64,
+    ) -> Answer {
+        let Some(lease) = self.saved.leases.get(&token) else { return Answer::LeaseLost };
+        for (key, reason) in reasons.into_iter().filter(|(key, _)| lease.events.contains_key(key)) {
+            let failing = self.live.failing.entry(key).or_default();
+            failing.tries = failing.tries.max(1);
+            (failing.until, failing.reason) = (self.now.ms.saturating_add(after_ms), reason);
+        }
+        self.give_back(token, None);
+        Answer::TriesAgain { after_ms }
     }
 
     /// The group goes on without the events of a key, from this one on.

@@ -106,6 +106,16 @@ pub enum Ask {
         /// Why.
         reason: Box<str>,
     },
+    /// A worker gives back the rest of its lease, because something that it needs is down. These
+    /// keys wait as if they had failed once, but are never parked for it.
+    Postpone {
+        /// The lease.
+        lease: u64,
+        /// Why each key waits.
+        reasons: BTreeMap<EventKey, Box<str>>,
+        /// How long they wait, in milliseconds.
+        after_ms: u64,
+    },
     /// A worker needs more time.
     Renew {
         /// The lease.

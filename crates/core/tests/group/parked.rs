@@ -18,6 +18,24 @@ fn an_event_that_fails_is_tried_again_after_a_pause_and_only_its_key_waits() {
     assert_eq!(events[&1].tries, 1);
 }
 
+#[test]
+fn a_postponed_key_waits_as_often_as_needed_and_is_never_parked() {
+    let mut group = World::new(&["a", "b", "a"]);
+    let mut wanted = vec![1, 2, 3];
+    for _ in 0..5 {
+        let (lease, events) = group.get(9);
+        assert_eq!(events, wanted);
+        let reasons = [(arc("a"), "down".into()), (arc("not leased"), "down".into())].into();
+        let answer = group.ask(Ask::Postpone { lease, reasons, after_ms: PAUSE });
+        assert_eq!(answer, Answer::TriesAgain { after_ms: PAUSE });
+        assert_eq!(Vec::from_iter(group.live.failing.keys()), [&arc("a")]);
+        assert_eq!(group.done(lease, &[1]), Answer::LeaseLost);
+        group.pass(PAUSE);
+        wanted = vec![1, 2];
+    }
+    assert!(group.parked.is_empty());
+}
+
 /// A group whose first event has failed too often, while events of its key and others go on.
 fn parked() -> World {
     let mut group = World::new(&["a", "b", "a", "b"]);

@@ -144,6 +144,27 @@ impl Groups {
         }
     }
 
+    /// Ends a lease. The events of the keys in `reasons` wait so long, and hold up no others.
+    ///
+    /// # Errors
+    /// As for [`Groups::done`].
+    #[doc(hidden)]
+    pub async fn postpone(
+        &self,
+        name: &str,
+        lease: &str,
+        reasons: impl IntoIterator<Item = (String, String)>,
+        after_ms: u64,
+    ) -> Result<(), Problem> {
+        let (name, lease) = (self.admit(name).await?, checks::lease(lease)?);
+        let reasons = reasons.into_iter().map(|(key, why)| (key.into(), checks::failure(why)));
+        let ask = Ask::Postpone { lease, reasons: reasons.collect(), after_ms };
+        match self.ask(&name, ask).await? {
+            Answer::TriesAgain { .. } => Ok(()),
+            other => Err(view::refused(&name, other)),
+        }
+    }
+
     /// Records that the handler of an event has failed.
     ///
     /// # Errors

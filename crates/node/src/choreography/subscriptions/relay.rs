@@ -2,10 +2,12 @@
 //!
 //! A broker keeps the order only within one destination, and several can lead to one queue. So an
 //! event waits for the earlier ones of its stream if its destination is another, and else for none.
+//! The streams that need a destination which has failed wait in the group, and the others go on.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry},
     convert::Infallible,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -22,15 +24,15 @@ use serde::Serialize;
 
 use super::{
     message::Message,
-    pace::Paces,
+    pace::{self, Paces, Turn},
     subscriber::{NotHandled, Subscriber},
 };
 
 const BATCH: usize = 1_000;
-/// How long the leases of paused batches are kept, and how many. Meanwhile the group hands out the
-/// events of other streams, and not the same ones again.
-const KEEP: Duration = Duration::from_secs(1);
-const KEPT_MAX: usize = 4;
+/// How long a stream waits for a destination that has failed, before its event is looked at again.
+const POSTPONED_MS: u64 = 500;
+/// Waiting streams are shown as the subscription's trouble until none was seen for so long.
+const TROUBLE_SHOWN_FOR: Duration = Duration::from_secs(2);
 /// Most destinations whose limits are remembered.
 const DESTINATIONS_MAX: usize = 1_000;
 
@@ -44,9 +46,9 @@ struct CloudEvent<'a> {
 
 struct Relay<'a> {
     subscriber: &'a Subscriber,
-    broker: &'a dyn Broker,
+    broker: Arc<dyn Broker>,
     to: &'a str,
-    /// The most bytes of a message, by destination. Forgotten after each failure.
+    /// The most bytes of a message, by destination. Forgotten when it fails.
     limits: BTreeMap<String, usize>,
     paces: Paces,
     /// The destinations of which the log has said that no queue is bound to them.
@@ -61,10 +63,10 @@ struct RelayedBatch {
     done: Vec<u64>,
     /// For each key, the event after those that are done, if it has failed.
     failed: BTreeMap<String, (u64, String)>,
-    /// Why the broker has not taken some.
-    trouble: Option<String>,
-    /// Some wait for a destination that has failed.
-    is_paused: bool,
+    /// The keys whose events the broker has not taken, each with the reason.
+    waiting: BTreeMap<String, String>,
+    /// Nothing was published, and the broker does not answer a ping.
+    is_broker_down: bool,
 }
 
 impl RelayedBatch {
@@ -72,7 +74,8 @@ impl RelayedBatch {
     fn put_off(&mut self, key: &str, why: Option<String>) {
         self.unsent.remove(key);
         self.failed.remove(key);
-        self.trouble = self.trouble.take().or(why);
+        self.waiting.remove(key);
+        self.waiting.extend(why.map(|why| (key.into(), why)));
     }
 }
 
@@ -85,40 +88,44 @@ pub(super) async fn run(
 ) -> Result<Infallible, NotHandled> {
     let broker = subscriber.broker(resource).map_err(NotHandled::Later)?;
     let (limits, paces, unrouted) = Default::default();
-    let mut relay = Relay { subscriber, broker: &*broker, to, limits, paces, unrouted };
-    let (mut kept, mut kept_until) = (Vec::<String>::new(), Instant::now());
+    let mut relay = Relay { subscriber, broker, to, limits, paces, unrouted };
+    let mut shown_until = Instant::now();
     loop {
-        let wait = kept_until.saturating_duration_since(Instant::now());
-        if wait.is_zero() || kept.len() == KEPT_MAX {
-            for lease in std::mem::take(&mut kept) {
-                subscriber.done(&lease, Vec::new(), true).await?;
-            }
-        }
-        let taken = match kept.is_empty() {
+        let wait = shown_until.saturating_duration_since(Instant::now());
+        let taken = match wait.is_zero() {
             true => Some(subscriber.take(BATCH).await?),
             false => subscriber.take_within(BATCH, wait).await?,
         };
-        let Some((lease, events)) = taken else { continue };
-        let RelayedBatch { done, trouble, is_paused, .. } = relay.batch(&lease, events).await?;
-        if !done.is_empty() {
+        let batch = match taken {
+            Some((lease, events)) => relay.batch(&lease, events).await?,
+            None => RelayedBatch::default(),
+        };
+        if !batch.done.is_empty() {
             *backoff = Backoff::new();
         }
-        if let Some(why) = trouble {
-            relay.limits.clear();
-            let why = format!("`{resource}` does not take events: {why}");
-            subscriber.stumble(SubscriptionPart::Broker, why, backoff).await;
-        } else if kept.is_empty() {
-            subscriber.goes_on(SubscriptionPart::Broker);
+        match batch.waiting.into_values().next() {
+            Some(why) if batch.is_broker_down => {
+                relay.limits.clear();
+                let why = format!("`{resource}` does not take events: {why}");
+                subscriber.stumble(SubscriptionPart::Broker, why, backoff).await;
+            }
+            Some(why) => {
+                shown_until = Instant::now() + TROUBLE_SHOWN_FOR;
+                let why = format!("`{resource}` does not take the events of some streams: {why}");
+                subscriber.groups.set_trouble(
+                    subscriber.name(),
+                    SubscriptionPart::Broker,
+                    Some(why),
+                );
+            }
+            None if Instant::now() < shown_until => {}
+            None => subscriber.goes_on(SubscriptionPart::Broker),
         }
-        if is_paused && kept.is_empty() {
-            kept_until = Instant::now() + KEEP;
-        }
-        kept.extend(is_paused.then_some(lease));
     }
 }
 
 impl Relay<'_> {
-    /// Publishes the events of a lease, and ends it unless the batch is paused.
+    /// Publishes the events of a lease, and ends it.
     async fn batch(
         &mut self,
         lease: &str,
@@ -129,15 +136,20 @@ impl Relay<'_> {
             let position = event.position;
             if SubscriptionStore::is_held_stream(&event.stream) {
                 batch.done.push(position);
-            } else if let Entry::Vacant(failure) = batch.failed.entry(key.clone()) {
+            } else if !batch.waiting.contains_key(&key)
+                && let Entry::Vacant(failure) = batch.failed.entry(key.clone())
+            {
                 match self.message(event).await {
                     Ok(it) => batch.unsent.entry(key).or_default().push_back((position, it)),
                     Err(NotHandled::Failed(why) | NotHandled::NeedsOperator(why)) => {
                         _ = failure.insert((position, why))
                     }
                     Err(NotHandled::Later(why)) => {
-                        batch.trouble = Some(why);
-                        break;
+                        batch.waiting.insert(key, why);
+                        // Else each further destination could take the time of a whole call.
+                        if self.broker.ping().await.is_err() {
+                            break;
+                        }
                     }
                 }
             }
@@ -146,13 +158,20 @@ impl Relay<'_> {
             self.send_next(&mut batch).await;
         }
         self.paces.end_batch();
-        let (subscriber, ends) = (self.subscriber, !batch.is_paused);
-        subscriber.done(lease, batch.done.clone(), ends && batch.failed.is_empty()).await?;
-        if !batch.failed.is_empty() {
-            for (position, why) in std::mem::take(&mut batch.failed).into_values() {
-                subscriber.failed(lease, position, why).await?;
-            }
-            subscriber.done(lease, Vec::new(), ends).await?;
+        let (subscriber, waits) = (self.subscriber, !batch.waiting.is_empty());
+        subscriber.done(lease, batch.done.clone(), !waits && batch.failed.is_empty()).await?;
+        if !waits && batch.failed.is_empty() {
+            return Ok(batch);
+        }
+        for (position, why) in std::mem::take(&mut batch.failed).into_values() {
+            subscriber.failed(lease, position, why).await?;
+        }
+        batch.is_broker_down = waits && batch.done.is_empty() && self.broker.ping().await.is_err();
+        if waits && !batch.is_broker_down {
+            let reasons = batch.waiting.clone();
+            subscriber.groups.postpone(subscriber.name(), lease, reasons, POSTPONED_MS).await?;
+        } else {
+            subscriber.done(lease, Vec::new(), true).await?;
         }
         Ok(batch)
     }
@@ -166,16 +185,27 @@ impl Relay<'_> {
         }
         batch.unsent.retain(|_, messages| !messages.is_empty());
         next.sort_by_key(|(_, position, _)| *position);
-        let mut waiting = BTreeSet::new();
-        next.retain(|(key, _, message)| {
-            if !waiting.contains(key)
-                && let Err(why) = self.paces.admit(&message.to)
-            {
-                batch.is_paused |= why.is_some();
-                batch.put_off(key, why);
-                waiting.insert(key.clone());
+        let mut held_back = BTreeSet::new();
+        next.retain(|(key, position, message)| {
+            if held_back.contains(key) {
+                return false;
             }
-            !waiting.contains(key)
+            let (subscriber, broker) = (self.subscriber, &self.broker);
+            let trial = || subscriber.aside(pace::trial(Arc::clone(broker), message.clone()));
+            let why = match self.paces.admit(message, trial) {
+                Turn::Send => return true,
+                Turn::Published { is_routed } if self.count(&message.to, is_routed).is_ok() => {
+                    batch.done.push(*position);
+                    return false;
+                }
+                // It has reached no queue, and the usual way judges that.
+                Turn::Published { .. } => return true,
+                Turn::Next => None,
+                Turn::Wait(why) => Some(why),
+            };
+            batch.put_off(key, why);
+            held_back.insert(key.clone());
+            false
         });
         next
     }
@@ -191,9 +221,9 @@ impl Relay<'_> {
             (self.broker.publish_if_routed(messages).await, BTreeSet::new());
         for ((key, position, to), result) in sent.into_iter().zip(results) {
             match &result {
-                Ok(_) => self.paces.confirmed(&to),
-                Err(Failure::Unknown(why)) => self.paces.unconfirmed(&to, why),
-                Err(_) => {}
+                Ok(_) => {}
+                Err(Failure::Unknown(why)) => self.paces.failed(&to, why),
+                Err(_) => _ = self.limits.remove(&to),
             }
             // It is sent again after the one that failed.
             if behind.contains(&key) {
@@ -205,7 +235,7 @@ impl Relay<'_> {
             };
             match failure {
                 Failure::Refused(why) if to != self.to => {
-                    batch.unsent.remove(&key);
+                    batch.put_off(&key, None);
                     batch.failed.insert(key.clone(), (position, why));
                 }
                 failure => batch.put_off(&key, Some(failure.to_string())),
@@ -249,7 +279,7 @@ impl Relay<'_> {
         };
         let event = serde_json::to_string(&event).expect("text keys only");
         let form = MessageForm { format: settings.format, key: key.or(message.subject), headers };
-        let written = form.write(event, Some(self.broker));
+        let written = form.write(event, Some(&*self.broker));
         check_values(&written)?;
         // Positions are never used again, not even after a restore.
         let id = format!("{source}/{}/{position}", self.subscriber.name());
@@ -259,6 +289,9 @@ impl Relay<'_> {
     /// The message for an event, if its destination can take it.
     async fn message(&mut self, event: StoredEvent) -> Result<Outgoing, NotHandled> {
         let outgoing = self.write(event).map_err(NotHandled::Failed)?;
+        if self.paces.has_failed(&outgoing.to) {
+            return Ok(outgoing);
+        }
         let (size, limit) = (outgoing.size(), self.limit(&outgoing.to).await?);
         if size > limit {
             // The limit may have been raised by the next attempt.
@@ -276,7 +309,11 @@ impl Relay<'_> {
         let limit = self.broker.destination(to).await.map_err(|failure| match failure {
             // Other events have other destinations, and must not wait for this one.
             Failure::Refused(why) if to != self.to => NotHandled::Failed(why),
-            failure => NotHandled::Later(failure.to_string()),
+            Failure::Refused(why) => NotHandled::Later(why),
+            Failure::Unavailable(why) | Failure::Unknown(why) => {
+                self.paces.failed(to, &why);
+                NotHandled::Later(why)
+            }
         })?;
         if self.limits.len() == DESTINATIONS_MAX {
             self.limits.clear();
