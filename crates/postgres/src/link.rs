@@ -91,6 +91,11 @@ impl Link {
     /// Runs statements without parameters, as one transaction unless they say otherwise.
     pub(crate) fn script(&mut self, sql: &str, wait: Wait<'_>) -> Result<(), Trouble> {
         self.connect(wait)?;
+        self.script_connected(sql, wait)
+    }
+
+    /// As [`Link::script`], but never on a new connection.
+    pub(crate) fn script_connected(&mut self, sql: &str, wait: Wait<'_>) -> Result<(), Trouble> {
         let sql = self.server.sql(sql);
         self.ask(wait, async |client| client.batch_execute(&sql).await)
     }

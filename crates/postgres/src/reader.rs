@@ -10,6 +10,7 @@ use crate::{
     database::{ANSWER_WITHIN, TRIES_FOR},
     link::{Link, Wait},
     progress::Progress,
+    schema::NO_TIME_LIMITS,
     tenure::{PartitionId, Tenure},
     trouble::Trouble,
 };
@@ -84,10 +85,12 @@ impl Reader {
         let (mut link, wait) = (self.tenure.database().link(), self.tenure.wait(ANSWER_WITHIN));
         let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; \
                      SET LOCAL idle_in_transaction_session_timeout = '1h'; \
-                     SET LOCAL statement_timeout = 0; SET LOCAL jit = off";
+                     SET LOCAL jit = off";
         link.script(begin, wait).map_err(|trouble| self.error(trouble))?;
         let fenced = self.fenced(SERVER, &[], |sql, args| link.query_connected(sql, args, wait));
         let seen = fenced.map_err(|trouble| self.error(trouble))?;
+        // Only now, because the snapshot must not be older than the position in the fence.
+        link.script_connected(NO_TIME_LIMITS, wait).map_err(|trouble| self.error(trouble))?;
         let server = |rows: &[Row]| rows.first().map(|row| row.get::<_, f64>(0).to_bits());
         if !self.has_others {
             self.settle()?;

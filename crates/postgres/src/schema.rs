@@ -73,6 +73,12 @@ pub(crate) const MIGRATION_FILES: &[&str] = &[
 /// Has a row if the store is migrated.
 pub(crate) const IS_MIGRATED: &str = "SELECT WHERE to_regclass('{s}.stream_label') IS NOT NULL";
 
+/// Lets the running transaction last as long as its work does, whatever the server or the role
+/// has set. Only PostgreSQL 17 and later have `transaction_timeout`. It takes a snapshot.
+pub(crate) const NO_TIME_LIMITS: &str = "SET LOCAL statement_timeout = 0;\n\
+    DO $$ BEGIN PERFORM set_config(name, '0', true) FROM pg_settings \
+    WHERE name = 'transaction_timeout'; END $$;";
+
 const CREATE_WITHIN: Duration = Duration::from_secs(30);
 
 /// The statements that make an empty store in this schema, for an administrator. Run them in one
@@ -84,7 +90,7 @@ pub fn schema_sql(schema: &str) -> String {
 /// The transaction that does what [`Store::spread`](crate::Store::spread) does, for an
 /// administrator. Nodes may be running: their owner is deposed, as by a take-over.
 pub fn spread_sql(schema: &str) -> String {
-    let script = format!("BEGIN;\nSET LOCAL statement_timeout = 0;\n\n{}", SPREAD_FILES.join("\n"));
+    let script = format!("BEGIN;\n{NO_TIME_LIMITS}\n\n{}", SPREAD_FILES.join("\n"));
     script.replace("{s}", &quoted(schema)) + "\nCOMMIT;\n"
 }
 

@@ -25,6 +25,7 @@ mod shares;
 mod spreading;
 mod status;
 mod take_over;
+mod time_limits;
 mod versions;
 
 /// Lets a test write the rows of nodes up to 0.4.0.

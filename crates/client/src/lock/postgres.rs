@@ -105,7 +105,9 @@ impl Postgres {
              set_config('application_name', $1, false), \
              set_config('statement_timeout', '0', false), \
              set_config('lock_timeout', $2, false), \
-             set_config('idle_session_timeout', $3, false)"
+             set_config('idle_session_timeout', $3, false), \
+             CASE WHEN current_setting('transaction_timeout', true) IS NOT NULL \
+             THEN set_config('transaction_timeout', '0', false) END"
         );
         let (wait, ttl) = (milliseconds(wait), milliseconds(*ttl));
         let row = client.query_one(&settings, &[owner, &wait, &ttl]).await;

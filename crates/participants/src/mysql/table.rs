@@ -9,9 +9,11 @@ use super::{connect::Address, values};
 use crate::{Settings, table};
 
 /// The same row must always give the same text, and the reader may wait for its node. A server's
-/// `sql_select_limit` would end the rows early, without an error.
+/// `sql_select_limit` would end the rows early, without an error. MariaDB and MySQL each read only
+/// their own comment, which lifts their limit on a query's time.
 const SETTINGS: &str = "SET time_zone = '+00:00', net_write_timeout = 600, \
-                        sql_select_limit = 18446744073709551615";
+                        sql_select_limit = 18446744073709551615 \
+                        /*M! , max_statement_time = 0 */ /*!80000 , max_execution_time = 0 */";
 
 pub(crate) async fn read(
     settings: &Settings,

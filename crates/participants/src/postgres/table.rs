@@ -12,7 +12,9 @@ use crate::{Settings, refusal::with_causes, table::quoted};
 /// The same row must always give the same text, with all digits, and the query may run for hours.
 /// With `row_security` off, a query fails if a policy could hide rows from it.
 const SETTINGS: &str = "SET timezone = 'UTC'; SET bytea_output = hex; SET extra_float_digits = 3; \
-                        SET statement_timeout = 0; SET row_security = off";
+                        SET statement_timeout = 0; SET row_security = off; \
+                        SELECT set_config(name, '0', false) FROM pg_settings \
+                        WHERE name = 'transaction_timeout'";
 
 pub(crate) async fn read(
     settings: &Settings,

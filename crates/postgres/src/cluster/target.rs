@@ -50,8 +50,8 @@ impl StoreTarget {
         let epoch = Epoch { number: 0, id: random() };
         let (accept, id) = (settings.accept_unreplicated, epoch.id.cast_signed());
         let mut script = format!(
-            "SET LOCAL statement_timeout = 0; SELECT {{s}}.end_stuck(1000); \
-             SELECT {{s}}.begin_restore({accept}, '{id}');"
+            "{} SELECT {{s}}.end_stuck(1000); SELECT {{s}}.begin_restore({accept}, '{id}');",
+            schema::NO_TIME_LIMITS
         );
         // In the same transaction, so that no pause can delay it until the store is live.
         for table in LOG_TABLES.iter().chain(&events::TABLES) {

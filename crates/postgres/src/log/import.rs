@@ -12,6 +12,7 @@ use handfast_storage::{LogName, Part};
 use super::{changes::slot, on_demand};
 use crate::{
     args::{Arg, arg, capped},
+    schema::NO_TIME_LIMITS,
     tenure::{PartitionId, Tenure},
     trouble::Trouble,
     writer::{Reached, Writer},
@@ -110,7 +111,11 @@ impl Importing {
         let (tenure, first) = (self.writer.tenure(), first_id(self.kind));
         let (database, args) = (tenure.database(), [arg(&first), arg(&self.stream)]);
         let wait = tenure.wait(SEARCH_WITHIN);
-        let rows = database.pooled(|link| self.writer.reader().attempt(link, sql, &args, wait));
+        let rows = database.pooled(|link| {
+            link.script(&format!("BEGIN READ ONLY; {NO_TIME_LIMITS}"), wait)?;
+            let rows = self.writer.reader().attempt(link, sql, &args, wait)?;
+            link.script("ROLLBACK", wait).map(|()| rows)
+        });
         let Some(row) = rows.map_err(|trouble| database.error(trouble))?.pop() else {
             return Ok(());
         };

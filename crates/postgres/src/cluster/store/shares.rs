@@ -91,7 +91,8 @@ impl Store {
         self.check_spread()?;
         let accept = database.settings().accept_unreplicated;
         let script = format!(
-            "SET LOCAL statement_timeout = 0; SELECT {{s}}.durable({accept});\n{}",
+            "{} SELECT {{s}}.durable({accept});\n{}",
+            schema::NO_TIME_LIMITS,
             schema::SPREAD_FILES.join("\n")
         );
         let mut link = database.link();
