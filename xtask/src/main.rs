@@ -39,6 +39,10 @@ enum Task {
         #[arg(long, conflicts_with = "newest", num_args = 0..)]
         #[arg(value_parser = ["kafka", "rabbitmq", "nats", "collector"])]
         brokers: Option<Vec<String>>,
+        /// Start a cluster of three of this broker instead.
+        #[arg(long, conflicts_with_all = ["newest", "brokers"])]
+        #[arg(value_parser = ["kafka", "rabbitmq", "nats"])]
+        cluster: Option<String>,
     },
     /// Measure Handfast and its yardsticks side by side, and print a table.
     Bench(Box<bench::Options>),
@@ -59,6 +63,10 @@ enum Task {
 fn main() -> std::process::ExitCode {
     let done = match Task::parse() {
         Task::Test(options) => test::run(&options),
+        Task::Servers { keep, cluster: Some(name), .. } => {
+            let kind = servers::BROKERS.into_iter().find(|kind| kind.name.to_lowercase() == name);
+            servers::run_cluster(keep, kind.expect("only the names of brokers are accepted"))
+        }
         Task::Servers { keep, brokers: Some(names), .. } => {
             let is_named = |name: &str| names.is_empty() || names.contains(&name.to_lowercase());
             let kinds = servers::OPTIONAL.into_iter().filter(|kind| is_named(kind.name));

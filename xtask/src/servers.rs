@@ -3,6 +3,7 @@
 //!
 //! They sync to disk as in production, so what is tested and measured here is durable.
 
+mod clusters;
 mod collector;
 mod kafka;
 mod kinds;
@@ -55,6 +56,11 @@ const READY_WITHIN: Duration = Duration::from_secs(180);
 const TRIES: u32 = 3;
 /// A file that asks the task `servers` for a crash. It is removed when the server answers again.
 const CRASH: &str = "crash";
+/// Files that ask it to kill a server, to stop it with SIGTERM, and to start it again. Each is
+/// removed when that is done.
+const KILL: &str = "kill";
+const STOP: &str = "stop";
+const START: &str = "start";
 
 /// What to start.
 pub struct Options {
@@ -65,6 +71,8 @@ pub struct Options {
     /// Names and texts of files for each server's directory. `{directory}` and `{port}` in a text
     /// become the server's. A broker adds the file `extra` to its settings.
     pub files: Vec<(String, String)>,
+    /// Further such files for each server alone, in the order of [`Self::kinds`].
+    pub own_files: Vec<Vec<(String, String)>>,
     /// Keep the directories and logs.
     pub keep: bool,
 }
@@ -90,7 +98,7 @@ impl Options {
     /// Only these servers.
     pub fn of(kinds: impl IntoIterator<Item = &'static Kind>) -> Self {
         let kinds = kinds.into_iter().collect();
-        Self { kinds, arguments: Vec::new(), files: Vec::new(), keep: false }
+        Self { kinds, arguments: Vec::new(), files: Vec::new(), own_files: Vec::new(), keep: false }
     }
 }
 
@@ -106,6 +114,8 @@ pub struct Server {
     pub url: String,
     kind: &'static Kind,
     recipe: Recipe,
+    /// The task `servers` was asked to end it.
+    is_kept_down: bool,
     process: Process,
     directory: TempDir,
 }
@@ -123,15 +133,15 @@ impl Servers {
     pub fn start_each(options: &Options, interrupt: &Interrupt) -> Result<Vec<Result<Server>>> {
         let Options { kinds, .. } = options;
         let user = User::choose()?;
-        let begin = |kind: &&'static Kind| {
+        let begin = |(number, kind): (usize, &&'static Kind)| {
             kind.needs
                 .check()
                 .map_err(|why| format!("{why}; `cargo xtask prepare` installs it"))?;
-            Beginning::new(kind, &user, options)
+            Beginning::new(kind, &user, options, number)
         };
-        let beginnings: Vec<_> = kinds.iter().map(begin).collect();
+        let beginnings: Vec<_> = kinds.iter().enumerate().map(begin).collect();
         let started: Vec<_> = beginnings.into_iter().map(|new| new?.serve(interrupt)).collect();
-        let answering = kinds.iter().zip(started).map(|(kind, started)| {
+        let answering = kinds.iter().enumerate().zip(started).map(|((number, kind), started)| {
             let mut server = started.and_then(|server| server.answering(interrupt));
             for _ in 1..TRIES {
                 let Err(error) = &server else { break };
@@ -140,7 +150,7 @@ impl Servers {
                 }
                 interrupt.check()?;
                 eprintln!("{error}\ntrying again");
-                let again = begin(kind).and_then(|new| new.serve(interrupt));
+                let again = begin((number, kind)).and_then(|new| new.serve(interrupt));
                 server = again.and_then(|server| server.answering(interrupt));
             }
             server
@@ -177,17 +187,29 @@ impl Servers {
 /// The task `servers`, for developers who run single tests again and again.
 pub fn run(keep: bool, wanted: Options) -> Result<()> {
     let interrupt = Interrupt::listen()?;
-    let mut servers = Servers::start(&Options { keep, ..wanted }, &interrupt)?;
+    serve(Servers::start(&Options { keep, ..wanted }, &interrupt)?, &interrupt)
+}
+
+/// The same for a cluster of three brokers.
+pub fn run_cluster(keep: bool, kind: &'static Kind) -> Result<()> {
+    let interrupt = Interrupt::listen()?;
+    serve(clusters::start(kind, keep, &interrupt)?, &interrupt)
+}
+
+fn serve(mut servers: Servers, interrupt: &Interrupt) -> Result<()> {
     for server in &servers.0 {
         println!("# {} in {}", server.version, server.directory.path().display());
     }
     for (name, value) in servers.variables() {
         println!("export {name}='{value}'");
     }
-    eprintln!("running until Ctrl-C; a file `{CRASH}` in a server's directory restarts it");
+    eprintln!(
+        "running until Ctrl-C; a file `{KILL}`, `{STOP}` or `{START}` in a server's directory does \
+         that, and `{CRASH}` kills and starts it"
+    );
     let mut dead = None;
     interrupt.wait_while(|| {
-        dead = servers.0.iter_mut().find_map(|server| match server.crash_if_asked() {
+        dead = servers.0.iter_mut().find_map(|server| match server.do_as_asked() {
             Ok(None) => None,
             Ok(Some(status)) => Some(format!("{} ended: {status}", server.version)),
             Err(error) => Some(error.to_string()),
@@ -206,11 +228,13 @@ struct Beginning {
 }
 
 impl Beginning {
-    fn new(kind: &'static Kind, user: &User, options: &Options) -> Result<Self> {
+    fn new(kind: &'static Kind, user: &User, options: &Options, number: usize) -> Result<Self> {
         let directory = user.directory(options.keep)?;
         let programs = kind.conda.map(|conda| conda.install()).transpose()?;
         let (programs, port) = (programs.as_deref(), free_port()?);
-        for (name, text) in &options.files {
+        for (name, text) in
+            options.files.iter().chain(options.own_files.get(number).into_iter().flatten())
+        {
             let text = text.replace("{directory}", &directory.path().to_string_lossy());
             let path = directory.path().join(name);
             fs::write(&path, text.replace("{port}", &port.to_string()))?;
@@ -243,7 +267,7 @@ impl Beginning {
         let Self { kind, mut recipe, directory, .. } = self;
         let process = spawn(&mut recipe.serve, directory.path(), recipe.stop)?;
         let (version, url) = (kind.name.into(), recipe.url.clone());
-        Ok(Server { version, url, kind, recipe, process, directory })
+        Ok(Server { version, url, kind, recipe, is_kept_down: false, process, directory })
     }
 }
 
@@ -301,7 +325,11 @@ impl Server {
 
     /// Stops it at once, without a last checkpoint.
     pub fn crash(&mut self) -> Result<()> {
-        kill_process(self.pid(), self.recipe.stop)?;
+        self.end_by(self.recipe.stop)
+    }
+
+    fn end_by(&mut self, signal: Signal) -> Result<()> {
+        kill_process(self.pid(), signal)?;
         let until = Instant::now() + READY_WITHIN;
         while self.ended()?.is_none() {
             if Instant::now() > until {
@@ -315,14 +343,22 @@ impl Server {
     }
 
     /// Returns how its process has ended, if it has without being asked.
-    fn crash_if_asked(&mut self) -> Result<Option<ExitStatus>> {
-        let wish = self.directory().join(CRASH);
-        if wish.exists() {
-            self.crash()?;
-            self.restart()?;
-            fs::remove_file(wish)?;
+    fn do_as_asked(&mut self) -> Result<Option<ExitStatus>> {
+        for wish in [CRASH, KILL, STOP, START] {
+            let file = self.directory().join(wish);
+            if !file.exists() {
+                continue;
+            }
+            match wish {
+                CRASH => self.crash().and_then(|()| self.restart())?,
+                KILL => self.crash()?,
+                STOP => self.end_by(Signal::TERM)?,
+                _ => self.restart()?,
+            }
+            self.is_kept_down = matches!(wish, KILL | STOP);
+            fs::remove_file(file)?;
         }
-        self.ended()
+        Ok(self.ended()?.filter(|_| !self.is_kept_down))
     }
 
     fn copy(&self, from: &str, to: &str) -> Result<()> {

@@ -28,11 +28,25 @@ pub const RABBITMQ: Kind = Kind {
     recipe,
 };
 
+/// The port mapper that the nodes of a cluster share. Its address is its port.
+pub(super) const PORT_MAPPER: Kind = Kind {
+    name: "Erlang's port mapper",
+    variable: "HANDFAST_TEST_PORT_MAPPER",
+    recipe: |site| {
+        let (port, mut serve) = (site.port, site.command("epmd")?);
+        serve.args(["-address", "127.0.0.1", "-port", &port.to_string()]);
+        let ask =
+            Box::new(move || Ok(TcpStream::connect(("127.0.0.1", port)).map(|_| String::new())?));
+        Ok(Recipe { initialize: None, serve, stop: Signal::KILL, ask, url: port.to_string() })
+    },
+    ..RABBITMQ
+};
+
 /// The shell becomes the server, and the kernel kills the port mapper when that ends. Without
 /// `RUNNING_UNDER_SYSTEMD`, RabbitMQ's script would run the server as a child that survives it.
 const SERVE: &str = r#"
 . ./environment
-setpriv --pdeathsig=KILL -- epmd &
+if ! epmd -names >/dev/null 2>&1; then setpriv --pdeathsig=KILL -- epmd & fi
 until epmd -names >/dev/null 2>&1; do kill -0 $! || exit; sleep 0.02; done
 RUNNING_UNDER_SYSTEMD=true exec rabbitmq-server "$@"
 "#;
@@ -86,7 +100,7 @@ fn environment(programs: &Path, directory: &Path, port: u16) -> Result<String> {
     ] {
         writeln!(script, "export {name}='{value}'")?;
     }
-    Ok(script)
+    Ok(script + "if [ -f extra-environment ]; then . ./extra-environment; fi\n")
 }
 
 /// The version in the server's greeting.

@@ -22,6 +22,7 @@ const ON_NEWEST: Selection = &[
     ("participants-tests", "mysql::"),
     ("participants-tests", "postgres::"),
     ("participants-tests", "waits::"),
+    ("postgres-tests", "cluster::time_limits::"),
     ("server-tests", "sessions::leases::ending::"),
     ("cli-tests", "start::"),
     ("cli-tests", "init::servers::"),
@@ -51,6 +52,12 @@ const NOT_MAIN: Selection = &[("schema-tests", "random::"), ("server-tests", "cl
 /// The repeats that are never cut to a chosen set. MySQL is another product than MariaDB, and the
 /// node sends it other statements.
 const ALWAYS_REPEATED: Selection = &[("participants-tests", "mysql::")];
+
+/// The tests that take too long for every change, and run only in [`Scope::EveryRound`].
+const ONLY_BEFORE_RELEASE: Selection = &[
+    ("crates/brokers/clients/check", "tests/test_nats_cluster.py"),
+    ("crates/brokers/clients/check", "tests/test_rabbitmq_cluster.py"),
+];
 
 /// The suite that only computes.
 const IDLE_WORK: &str = "sim-tests";
@@ -126,6 +133,8 @@ pub fn other_jobs(scope: Scope, filter: Filter<'_>) -> Result<Vec<Job>> {
         let Script { path, .. } = script;
         let mut files = script.test_files()?;
         files.retain(|file| filter.admits(&format!("{path} {file}")));
+        files
+            .retain(|file| scope == Scope::EveryRound || !selects(ONLY_BEFORE_RELEASE, path, file));
         let rounds = [Round::First, Round::OtherLanguages].into_iter();
         for round in rounds.filter(|round| runs_in(*round, path, "")) {
             let programs = files.iter().cloned().map(|file| Program::Script { script, file });
@@ -254,11 +263,13 @@ mod tests {
     }
 
     #[test]
-    fn only_repeats_are_left_to_a_release_and_each_module_keeps_one() {
+    fn only_repeats_and_two_clusters_are_left_to_a_release_and_each_module_keeps_one() {
         let all = names(Scope::All, None);
         let mut cut = names(Scope::EveryRound, None);
         cut.retain(|name| !all.contains(name));
         let wanted = [
+            "crates/brokers/clients/check: tests/test_nats_cluster.py",
+            "crates/brokers/clients/check: tests/test_rabbitmq_cluster.py",
             "server-tests, on a spread cluster: sagas::b",
             "server-tests, on a spread cluster: sagas::c",
             "server-tests, through a standby: sagas::a",

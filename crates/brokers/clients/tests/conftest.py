@@ -3,7 +3,7 @@ import threading
 import pytest
 from node import Desk, Node
 
-pytest.register_assert_rewrite("every_broker")
+pytest.register_assert_rewrite("every_broker", "every_cluster")
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import threading
 
 import nats
 from cloudevents.core.bindings import http as binding
-from node import PATIENCE_SECONDS, unique
+from node import PATIENCE_SECONDS, unique, until
 
 loop = asyncio.new_event_loop()
 threading.Thread(target=loop.run_forever, daemon=True).start()
@@ -15,10 +15,31 @@ def do(call):
     return asyncio.run_coroutine_threadsafe(call, loop).result(PATIENCE_SECONDS)
 
 
+def when_it_answers(call):
+    """A cluster does not answer while it elects a leader."""
+
+    def answer():
+        try:
+            return do(call())
+        except nats.errors.Error:
+            return None
+
+    return until(answer)
+
+
 class Nats:
     def __init__(self, url):
         self.url = url
-        self.jetstream = do(nats.connect(url, allow_reconnect=False)).jetstream()
+        self.connect()
+
+    def connect(self):
+        async def ignore(_):
+            pass
+
+        servers = [f"nats://{it}" for it in self.url.removeprefix("nats://").split(",")]
+        # Without reconnecting, it would not try a second server.
+        options = {"allow_reconnect": len(servers) > 1, "reconnect_time_wait": 0.2}
+        self.jetstream = do(nats.connect(servers, error_cb=ignore, **options)).jetstream()
 
     def create(self, name=None):
         name = name or unique()
@@ -48,3 +69,28 @@ class Nats:
     def take_event(self, name):
         _, headers, body = self.take(name)
         return binding.from_http_event(binding.HTTPMessage(headers, body))
+
+    def create_replicated(self):
+        name = unique()
+        when_it_answers(lambda: self.jetstream.add_stream(name=name, subjects=[name], num_replicas=3))
+        self.await_replicas(name)
+        return name
+
+    def stream(self, name):
+        return when_it_answers(lambda: self.jetstream.stream_info(name))
+
+    def leader(self, name):
+        return int(until(lambda: self.stream(name).cluster.leader).removeprefix("n"))
+
+    def await_replicas(self, *names):
+        def is_in_sync(name):
+            replicas = self.stream(name).cluster.replicas or []
+            return len(replicas) == 2 and all(it.current for it in replicas)
+
+        until(lambda: all(map(is_in_sync, names)))
+
+    def read_all(self, name):
+        def message(number):
+            return when_it_answers(lambda: self.jetstream.get_msg(name, number)).data
+
+        return [message(n + 1) for n in range(self.stream(name).state.last_seq)]

@@ -8,9 +8,12 @@ from node import unique, until
 class RabbitMQ:
     def __init__(self, url):
         self.url = url
-        parameters = pika.URLParameters(url)
-        parameters.heartbeat = 0
-        self.channel = pika.BlockingConnection(parameters).channel()
+        self.connect()
+
+    def connect(self):
+        login, hosts = self.url.split("@")
+        servers = [pika.URLParameters(f"{login}@{it}?heartbeat=0") for it in hosts.split(",")]
+        self.channel = pika.BlockingConnection(servers).channel()
         self.channel.confirm_delivery()
 
     def create(self, name=None, **arguments):
@@ -47,3 +50,18 @@ class RabbitMQ:
 
     def depth(self, name):
         return self.channel.queue_declare(name, passive=True).method.message_count
+
+    def create_replicated(self):
+        self.connect()
+        return self.create()
+
+    def leader(self, _):
+        """A quorum queue is led by the node at which it was declared."""
+        return 0
+
+    def await_replicas(self, *_):
+        """A node answers only when it has joined its cluster again."""
+
+    def read_all(self, name):
+        self.connect()
+        return [self.take(name)[2] for _ in range(self.depth(name))]

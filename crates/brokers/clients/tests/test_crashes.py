@@ -1,35 +1,16 @@
 """A broker and the node are killed under load. Each test starts a broker of its own."""
 
 import json
-import re
-import signal
 import subprocess
 import threading
-from contextlib import contextmanager
 from itertools import count
-from pathlib import Path
 
 import pytest
 from kafka_client import Kafka
 from nats_client import Nats
-from node import HANDFAST, until
+from node import until
+from private import private
 from rabbitmq_client import RabbitMQ
-
-
-@contextmanager
-def private(kind):
-    """The address and the directory of a new broker."""
-    command = [Path(HANDFAST).with_name("xtask"), "servers", "--brokers", kind]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as servers:
-        try:
-            said = ""
-            for line in servers.stdout:
-                said += line
-                if line.startswith("export"):
-                    break
-            yield re.search(r"'(\w+://.*)'", said)[1], Path(re.search(r" in (.*)", said)[1])
-        finally:
-            servers.send_signal(signal.SIGINT)
 
 
 @pytest.mark.parametrize("client", [Kafka, RabbitMQ, Nats])
@@ -52,7 +33,8 @@ def test_every_acknowledged_message_is_handled_once(node, client):
         stored = len(node.events("s"))
         node.events("s", max(stored, len(acknowledged)) + 100)
 
-    with private(client.__name__.lower()) as (url, directory):
+    with private("--brokers", client.__name__.lower()) as servers:
+        url, [directory] = servers.url, servers.directories
         name = client(url).create()
         if client is RabbitMQ:
             # It writes its list of queues late, and a kill before that loses them.
@@ -63,8 +45,7 @@ def test_every_acknowledged_message_is_handled_once(node, client):
         producer.start()
         try:
             goes_on()
-            (directory / "crash").touch()
-            until(lambda: not (directory / "crash").exists())
+            servers.do("crash")
             goes_on()
             node.restart()
             goes_on()
