@@ -23,6 +23,10 @@ import (
 type Config struct {
 	// URL has the addresses of a node and its standbys, with commas between them.
 	URL string
+	// Edition chooses the defaults that a new program should have. The only one is 2027, which
+	// turns on StartWithoutNode, and gives workers a RemoveBarrierRowsAfter of 3 days. A saga has
+	// its own Edition in [SagaConfig].
+	Edition int
 	// Token is the bearer token, if the node wants one.
 	Token string
 	// TokenFile has the token instead. It is read for each request, so the token may be replaced.
@@ -35,6 +39,8 @@ type Config struct {
 	// StartWithoutNode lets [Worker.Start], [Sagas.Register] and [Group.Create] return nil while
 	// the node is down. They then finish in the background.
 	StartWithoutNode bool
+	// StartOnlyWithNode turns off the StartWithoutNode of an Edition.
+	StartOnlyWithNode bool
 	// FailFast makes a call fail at once with [ErrUnreachable] while the node is known to be down:
 	// the last attempt at each address got no connection. One call a second checks whether the
 	// node is back. A request that may have arrived, a commit and an abort keep their retries.
@@ -51,6 +57,7 @@ type Client struct {
 	// It has the name of each saga whose start inside a block has been logged.
 	warnedSagas *sync.Map
 
+	defaults          editionDefaults
 	startsWithoutNode bool
 	// It has the last *setup of each consumer group, by name.
 	groupSetups *sync.Map
@@ -62,8 +69,16 @@ type Client struct {
 
 // New checks the settings. The client connects when it is first used.
 func New(config Config) (*Client, error) {
-	c := &Client{warnedSagas: &sync.Map{}, groupSetups: &sync.Map{}}
-	c.startsWithoutNode = config.StartWithoutNode
+	defaults, err := defaultsOf(config.Edition)
+	if err != nil {
+		return nil, mistake("%w", err)
+	}
+	if config.StartWithoutNode && config.StartOnlyWithNode {
+		return nil, mistake("StartWithoutNode and StartOnlyWithNode are opposites: remove one")
+	}
+	c := &Client{defaults: defaults, warnedSagas: &sync.Map{}, groupSetups: &sync.Map{}}
+	c.startsWithoutNode = config.StartWithoutNode ||
+		(defaults.startsWithoutNode && !config.StartOnlyWithNode)
 	if config.Transport == nil {
 		// The default keeps two connections, and would open one for most concurrent requests.
 		c.ownTransport = &http.Transport{
@@ -74,7 +89,6 @@ func New(config Config) (*Client, error) {
 		config.Transport = c.ownTransport
 	}
 	timeout := cmp.Or(config.Timeout, 10*time.Second)
-	var err error
 	c.transport, err = transport.New(config.URL, config.Token, timeout, config.Transport)
 	if err == nil && config.TokenFile != "" {
 		err = c.transport.ReadTokenFrom(config.TokenFile)

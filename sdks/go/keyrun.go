@@ -3,7 +3,6 @@ package handfast
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -137,10 +136,7 @@ func (r *KeyRun) markStep(name string, isUsed bool) (wasUsed bool) {
 
 // stepKey is a UUID of version 8, which all SDKs compute alike.
 func (r *KeyRun) stepKey(name string) string {
-	id := sha256.Sum256(keys.AppendSized(nil, r.grant.Scope, r.Key, name))
-	id[6] = id[6]&0x0f | 0x80
-	id[8] = id[8]&0x3f | 0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
+	return uuidOf(keys.AppendSized(nil, r.grant.Scope, r.Key, name), 8)
 }
 
 func (r *KeyRun) checkpoint(ctx context.Context, name string, result any) error {

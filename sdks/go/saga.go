@@ -44,6 +44,10 @@ type SagaConfig struct {
 	Name string `api:"name"`
 	// Version counts from 1. Raise it when you change the branches, their needs or their types.
 	Version int `api:"version"`
+	// Edition chooses the defaults that a new saga should have. The only one is 2027: a step that
+	// has used up its retries pauses the run, each Key is a UUID, and a form whose meaning would
+	// have to be guessed is refused. To add it to a stored saga, raise the Version.
+	Edition int `api:"edition"`
 	// Resource is the name under which the node knows this service, whose route it then calls.
 	// Without a Resource, the functions run in a [Worker].
 	Resource string `api:"-"`
@@ -59,8 +63,8 @@ type SagaConfig struct {
 	Locks       []Template    `api:"locks"`
 	LockWait    time.Duration `api:"lock_wait_ms"`
 	Isolation   string        `api:"isolation"`
-	// OnExhausted is what follows when a step has used up its retries: "abort", which is the
-	// default, or "pause" to wait for an operator. See [PausedError].
+	// OnExhausted is what follows when a step has used up its retries: "abort", or "pause" to
+	// wait for an operator, which is the default with an Edition. See [PausedError].
 	OnExhausted string `api:"-"`
 	// ReleaseLocks is "at_end", which is the default, or "before_deliveries".
 	ReleaseLocks string `api:"-"`
@@ -88,6 +92,8 @@ type AnySaga interface{ declared() *declaration }
 // declaration is a saga without its types.
 type declaration struct {
 	config    SagaConfig
+	defaults  editionDefaults
+	inputType reflect.Type
 	branches  []Branch
 	functions map[string]function
 	mistakes  []error
@@ -129,8 +135,13 @@ func NewSaga[In any](config SagaConfig) *Saga[In] {
 		config.Labels = nil
 	}
 	d := &declaration{config: config, functions: map[string]function{}}
+	var err error
+	if d.defaults, err = defaultsOf(config.Edition); err != nil {
+		d.mistake("%v", err)
+	}
+	d.inputType = reflect.TypeFor[In]()
 	d.checkName(config.Name)
-	d.checkType(reflect.TypeFor[In](), "input")
+	d.checkType(d.inputType, "input")
 	d.checkChoice("OnExhausted", config.OnExhausted, "abort", "pause")
 	d.checkChoice("ReleaseLocks", config.ReleaseLocks, "at_end", "before_deliveries")
 	d.checkQueue()
@@ -336,7 +347,7 @@ func (d *declaration) bodyOf(branch Branch, needs []Need) object {
 func (s *Saga[In]) Definition() (json.RawMessage, error) { return s.definition() }
 
 func (d *declaration) definition() (json.RawMessage, error) {
-	if err := errors.Join(d.mistakes...); err != nil {
+	if err := cmp.Or(errors.Join(d.mistakes...), d.checkExplicitForms()); err != nil {
 		return nil, err
 	}
 	fields, err := encoder{isDefinition: true}.encode(d.config)

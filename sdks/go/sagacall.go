@@ -46,7 +46,7 @@ func (f functions[In, Out, T]) invokeDo(
 	if err = cmp.Or(err, checkOutput(output)); err != nil {
 		return nil, err
 	}
-	if values.IsNothing(output, f.output.name, f.output.saga.conditions) {
+	if values.IsNothing(output, f.output.name, f.output.saga.nullTestSources) {
 		return []byte("null"), nil
 	}
 	written, err := values.Write(&output, f.output.name, f.output.saga.lists())
@@ -107,9 +107,12 @@ func (f functions[In, Out, T]) readCall(received *ServiceCall, kind string) (*Sa
 	}
 	f.output.saga.warnOfDefaults(received.logger, "input", nearNow)
 	call := &SagaCall[In]{
-		Input: input, GID: received.GID, Key: received.GID + "/" + received.Branch,
+		Input: input, GID: received.GID, Key: received.branchKey(), UUIDKey: received.UUIDKey(),
 		Attempt: received.attempt, Index: body.Index, Reason: body.Reason, item: body.Item,
 		outputs: map[*reference]any{},
+	}
+	if f.output.saga.defaults.hasUUIDKeys {
+		call.Key = call.UUIDKey
 	}
 	for _, need := range f.needs {
 		ref := need.reference()

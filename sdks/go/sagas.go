@@ -130,9 +130,9 @@ func (e *MissingHandlersError) Error() string {
 // Nothing is stored after a [*MissingHandlersError], or after a [*ProblemError] with the code
 // saga_version_taken, for a stored version with another definition, or unknown_resource.
 //
-// With StartWithoutNode in the client's [Config], it returns nil while the node is down, and goes
-// on in the background. It then logs a refusal as an error, and [Sagas.AwaitRegistration] returns
-// it. The context limits only the call itself.
+// With an Edition or StartWithoutNode in the client's [Config], it returns nil while the node is
+// down, and goes on in the background. It then logs a refusal as an error, and
+// [Sagas.AwaitRegistration] returns it. The context limits only the call itself.
 func (s *Sagas) Register(ctx context.Context, c *Client) ([]UnservedRuns, error) {
 	var newer []UnservedRuns
 	register := func(ctx context.Context) (err error) {
@@ -140,7 +140,9 @@ func (s *Sagas) Register(ctx context.Context, c *Client) ([]UnservedRuns, error)
 		return err
 	}
 	registration, err := c.setUp(ctx, s.logger(), "the registration of sagas", register)
-	s.registration.Store(registration)
+	if earlier := s.registration.Swap(registration); earlier == nil {
+		logMissingEditions(s.logger(), c, s.all)
+	}
 	if registration.isInBackground {
 		return nil, nil
 	}

@@ -19,8 +19,11 @@ type SagaCall[In any] struct {
 	Input In
 	GID   string
 	// Key is the same in all attempts of a step and in its undo, and differs for each run, step and
-	// item. Give it to a provider as an idempotency key or a reference.
+	// item. Give it to a provider as an idempotency key or a reference. It is a UUID if the saga
+	// has an Edition. Otherwise it begins with the gid, and can exceed a provider's limit.
 	Key string
+	// UUIDKey is the Key that the step has with an Edition, whether or not its saga has one.
+	UUIDKey string
 	// Attempt counts the node's calls of this function, from 1.
 	Attempt int
 	// Index is the place of the item, in a branch with ForEach.
@@ -314,7 +317,8 @@ func (f functions[In, Out, T]) addTo(
 	output := newOutput[In, Out](saga, branch)
 	f.output, f.isStep = output.ref, kind == Step
 	f.output.isFunction = true
-	f.pauses = f.isStep && cmp.Or(branch.OnExhausted, saga.config.OnExhausted) == "pause"
+	onExhausted := cmp.Or(branch.OnExhausted, saga.config.OnExhausted, saga.defaults.onExhausted)
+	f.pauses = f.isStep && onExhausted == "pause"
 	f.checksInput = branch.When != "aborted" && !saga.followsFunction(branch)
 	if f.undo != nil {
 		f.output.markRead()

@@ -56,8 +56,11 @@ type WorkerConfig struct {
 	// HealthAddress is the HOST:PORT at which the worker serves /livez and /readyz, if it is set.
 	HealthAddress string
 	// RemoveBarrierRowsAfter is how long after a run's end the barrier keeps its steps' rows, which
-	// hold their outputs. It is at most half of the node's `retention_ms`. By default they stay.
+	// hold their outputs. It is at most half of the node's `retention_ms`. The default is 3 days
+	// if the client has an Edition. Otherwise the rows stay.
 	RemoveBarrierRowsAfter time.Duration
+	// KeepBarrierRows turns off the RemoveBarrierRowsAfter of an Edition.
+	KeepBarrierRows bool
 }
 
 // Worker asks the node for the calls of sagas without a Resource, runs their functions, and reports
@@ -134,6 +137,9 @@ func (w *Worker) checkSettings() error {
 	if w.config.RemoveBarrierRowsAfter < 0 {
 		return mistake("a worker's RemoveBarrierRowsAfter cannot be negative")
 	}
+	if w.config.RemoveBarrierRowsAfter > 0 && w.config.KeepBarrierRows {
+		return mistake("RemoveBarrierRowsAfter and KeepBarrierRows are opposites: remove one")
+	}
 	if len(w.sagas.all) == 0 {
 		return mistake("a worker needs at least one saga")
 	}
@@ -154,8 +160,8 @@ func (w *Worker) checkSettings() error {
 // definitions that are missing, which needs the role `operate`. It returns once the worker runs,
 // which it does until [Worker.Stop]. The context limits only the start.
 //
-// With StartWithoutNode in the client's [Config], it returns nil while the node is down, and goes
-// on in the background. A refusal then ends the worker: see [Worker.Done].
+// With an Edition or StartWithoutNode in the client's [Config], it returns nil while the node is
+// down, and goes on in the background. A refusal then ends the worker: see [Worker.Done].
 func (w *Worker) Start(ctx context.Context) error {
 	if err := w.claimStart(); err != nil {
 		return err
@@ -267,6 +273,7 @@ func (w *Worker) finishStart(err error) error {
 		return err
 	}
 	w.logger().Info("handfast: the worker has started", "worker", w.name, "sagas", w.labels)
+	logMissingEditions(w.logger(), w.client, w.sagas.all)
 	go w.work()
 	return nil
 }
@@ -355,7 +362,7 @@ func (w *Worker) work() {
 	var helpers sync.WaitGroup
 	helpers.Go(func() { w.takeCalls(tookLast) })
 	helpers.Go(w.limitStop)
-	if w.config.RemoveBarrierRowsAfter > 0 {
+	if w.rowsKeptFor() > 0 {
 		helpers.Go(w.keepRemovingOldRows)
 	}
 	w.reportResults(tookLast)

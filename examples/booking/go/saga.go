@@ -27,11 +27,12 @@ func declareSaga(
 	saga := handfast.NewSaga[bookingInput](handfast.SagaConfig{
 		Name:    "booking",
 		Version: 1,
+		Edition: 2027,
 		// One run at a time has the seat, so nobody pays for a seat that another customer gets.
-		Locks:       []handfast.Template{"seat/{{input.seat}}"},
-		Labels:      map[string]handfast.Template{"customer": "{{input.customer}}"},
-		Deadline:    24 * time.Hour,
-		OnExhausted: "pause",
+		Locks:        []handfast.Template{"seat/{{input.seat}}"},
+		Labels:       map[string]handfast.Template{"customer": "{{input.customer}}"},
+		Deadline:     24 * time.Hour,
+		ReleaseLocks: "before_deliveries",
 	})
 
 	quoting := handfast.Branch{Name: "quote", Compensation: "easy"}

@@ -43,6 +43,8 @@ type Config struct {
 	Env []string
 	// Token is that of the client, if the settings ask for one.
 	Token string
+	// Edition is that of the client. See [handfast.Config].
+	Edition int
 	// Binary is the program. The default is $HANDFAST_BINARY, or else handfast on the PATH.
 	Binary string
 }
@@ -89,8 +91,9 @@ func New(config Config) (*Node, error) {
 	n := &Node{URL: "http://127.0.0.1:0", config: config, directory: directory}
 	n.http = &http.Transport{MaxIdleConnsPerHost: 256}
 	if err = n.Restart(); err == nil {
-		settings := handfast.Config{URL: n.URL, Token: config.Token, Transport: n.http}
-		n.Client, err = handfast.New(settings)
+		n.Client, err = handfast.New(handfast.Config{
+			URL: n.URL, Edition: config.Edition, Token: config.Token, Transport: n.http,
+		})
 	}
 	if err != nil {
 		n.Close()

@@ -34,15 +34,18 @@ type action struct {
 
 // actions runs those of one block, and is the fields that they add to a result.
 type actions struct {
-	tx *handfast.Tx
+	tx        *handfast.Tx
+	isLiteral bool
 	// By their resources. That of an outbox has none.
 	sessions            map[string]session
 	raised              []string
 	statuses, responses []any
 }
 
-func newActions(tx *handfast.Tx) *actions {
-	return &actions{tx: tx, sessions: map[string]session{}, raised: []string{}}
+func newActions(tx *handfast.Tx, isLiteral bool) *actions {
+	return &actions{
+		tx: tx, isLiteral: isLiteral, sessions: map[string]session{}, raised: []string{},
+	}
 }
 
 func (a *actions) addTo(result object) object {
@@ -99,7 +102,8 @@ func (a *actions) runOne(ctx context.Context, one action) error {
 		for field, parts := range one.Templates {
 			one.Data[field] = handfast.Text(parts[0]) + handfast.Template(parts[1])
 		}
-		message := handfast.Message{Type: handfast.Text(one.Type), Data: one.Data}
+		data := withTemplates(one.Data, a.isLiteral)
+		message := handfast.Message{Type: handfast.Text(one.Type), Data: data}
 		branch := handfast.Branch{Name: one.ID, Resource: one.Resource, Message: message}
 		return a.tx.Deliver(ctx, branch)
 	}

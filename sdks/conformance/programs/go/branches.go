@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"reflect"
 	"strings"
 	"time"
@@ -18,9 +19,18 @@ func branchOf(fields object, isLiteral bool) (branch handfast.Branch) {
 
 func (c *command) branches() (all []handfast.Branch) {
 	for _, fields := range c.Branches {
-		all = append(all, branchOf(fields, c.Literal))
+		all = append(all, branchOf(fields, c.isLiteral()))
 	}
 	return all
+}
+
+// isLiteral says which strings the program marks as templates. The SDK has no such option, because
+// only a Template is one, so an application with an edition has the type string for its texts.
+func (c *command) isLiteral() bool {
+	if c.Literal != nil {
+		return *c.Literal
+	}
+	return os.Getenv("HANDFAST_TEST_EDITION") != ""
 }
 
 func fill(target reflect.Value, value any, isLiteral bool) {

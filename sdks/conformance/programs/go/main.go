@@ -39,8 +39,9 @@ type command struct {
 	Grace           int64 `json:"grace_ms"`
 	RemoveRowsAfter int64 `json:"remove_rows_after_ms"`
 
-	Literal, Declare, Swallow, Fail, Cancel bool
-	UntilLost                               bool `json:"until_lost"`
+	Literal                        *bool
+	Declare, Swallow, Fail, Cancel bool
+	UntilLost                      bool `json:"until_lost"`
 
 	Stream, Group string
 	Events        []handfast.NewEvent
@@ -48,7 +49,7 @@ type command struct {
 	FailOnce      bool `json:"fail_once"`
 
 	TokenFile        string `json:"token_file"`
-	StartWithoutNode bool   `json:"start_without_node"`
+	StartWithoutNode *bool  `json:"start_without_node"`
 	FailFast         bool   `json:"fail_fast"`
 
 	Timeout  *int64 `json:"timeout_ms"`
@@ -120,7 +121,13 @@ func (c *command) run() (any, error) {
 // client keeps the clients that use the common connections, and so their leases.
 func (c *command) client(transport http.RoundTripper) *handfast.Client {
 	config := handfast.Config{URL: os.Getenv("HANDFAST_URL"), Transport: transport}
-	config.StartWithoutNode, config.FailFast = c.StartWithoutNode, c.FailFast
+	config.FailFast = c.FailFast
+	if edition := os.Getenv("HANDFAST_TEST_EDITION"); edition != "" {
+		must(json.Unmarshal([]byte(edition), &config.Edition))
+	}
+	if chosen := c.StartWithoutNode; chosen != nil {
+		config.StartWithoutNode, config.StartOnlyWithNode = *chosen, !*chosen
+	}
 	if config.TokenFile = c.TokenFile; c.TokenFile == "" {
 		config.Token = cmp.Or(c.Token, os.Getenv("HANDFAST_TOKEN"))
 	}

@@ -16,6 +16,7 @@ import (
 type codeSaga struct {
 	Name        string
 	Version     int
+	Edition     int
 	Deadline    int64 `json:"deadline_ms"`
 	Branches    []object
 	Input       any
@@ -59,7 +60,7 @@ type hookedFunction struct {
 
 func (c *command) config(saga codeSaga) handfast.SagaConfig {
 	config := handfast.SagaConfig{
-		Name: saga.Name, Version: saga.Version, Deadline: ms(saga.Deadline),
+		Name: saga.Name, Version: saga.Version, Edition: saga.Edition, Deadline: ms(saga.Deadline),
 		InputSchema: saga.Input, OnExhausted: saga.OnExhausted, Queue: saga.Queue,
 	}
 	if !saga.InWorkers {
@@ -156,6 +157,7 @@ func (f hookedFunction) describe(call *sagaCall, given object) []byte {
 	}
 	given["version"], given["step"], given["outputs"] = f.saga.version, f.branch.Name, outputs
 	given["gid"], given["key"], given["input"] = call.GID, call.Key, call.Input
+	given["uuid_key"] = call.UUIDKey
 	if given["reason"] = call.Reason; f.branch.ForEach != "" {
 		var item any
 		must(call.Item(&item))

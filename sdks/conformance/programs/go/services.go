@@ -111,7 +111,7 @@ func joined(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	ctx := r.Context()
-	done := newActions(handfast.TxFrom(ctx))
+	done := newActions(handfast.TxFrom(ctx), true)
 	stop("opened")
 	if err := done.join(ctx, body.Joins, false, stop); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
