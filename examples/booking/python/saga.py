@@ -26,12 +26,13 @@ class BookingInput:
 booking = Saga(
     "booking",
     version=1,
+    edition=2027,
     input=BookingInput,
     # One run at a time has the seat, so nobody pays for a seat that another customer gets.
     locks=[Template("seat/{{input.seat}}")],
+    release_locks="before_deliveries",
     labels={"customer": Template("{{input.customer}}")},
     deadline="1d",
-    on_exhausted="pause",
 )
 
 

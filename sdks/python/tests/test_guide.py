@@ -1,6 +1,13 @@
 """The guide quotes these tests, in its pages on testing and on versions."""
 
+import pytest
+
 from handfast import Saga, Template
+
+
+@pytest.fixture
+def handfast_options():
+    return {"edition": 2027}
 
 
 class FakeProvider:
@@ -17,7 +24,7 @@ class FakeProvider:
 
 
 def declare_booking(version, provider):
-    booking = Saga("booking", version=version, deadline="1d", on_exhausted="pause")
+    booking = Saga("booking", version=version, edition=2027, deadline="1d")
 
     @booking.external
     def charge(key: str):
@@ -68,7 +75,8 @@ def test_each_run_keeps_its_version(hf):
 
 
 def test_the_options_in_the_guide_s_tables(handfast_sagas):
-    child, saga = Saga("post-tickets", version=1), Saga("evening", version=1)
+    child = Saga("post-tickets", version=1, edition=2027)
+    saga = Saga("evening", version=1, edition=2027)
 
     @child.external
     def post(): ...

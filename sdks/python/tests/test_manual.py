@@ -21,7 +21,7 @@ def handfast_resources(postgres, recorder):
 
 @pytest.fixture
 def handfast_options():
-    return {"literal_strings": True}
+    return {"edition": 2027}
 
 
 def test_text_and_templates(hf, recorder):

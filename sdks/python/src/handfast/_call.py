@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
+import uuid
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple, Protocol, cast, get_args
@@ -139,6 +141,12 @@ class Call:
         checked_name("handfast-branch", self.branch)
         if not self.key:
             object.__setattr__(self, "key", f"{self.gid}/{self.branch}/{self.kind}")
+
+    @property
+    def uuid_key(self) -> str:
+        """A UUID for the branch. Unlike `key`, a do and its undo have the same."""
+        digest = hashlib.sha256(f"{self.gid}/{self.branch}".encode()).digest()
+        return str(uuid.UUID(bytes=digest[:16], version=4))
 
     @property
     def json(self) -> Any:

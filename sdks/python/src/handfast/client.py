@@ -20,6 +20,7 @@ from ._blocks.retry import retry
 from ._client import waiting_runs
 from ._client.async_client import AsyncHandfast
 from ._client.run_list import RunList
+from ._edition import defaults_of
 from ._fields.keywords import check_attempts
 from ._fields.labels import Labels
 from ._io import BlockingIo, block, block_until_cancelled
@@ -58,6 +59,10 @@ class Handfast(BlockingClient):
     a call is retried while no node answers. A transaction that does not commit raises `Aborted`
     or `Unknown`. A `token` that is a `Path` is read for each request.
 
+    A new program sets `edition=2027`. It turns on `literal_strings` for requests and
+    `start_without_node`, lets workers remove old rows of the barrier, and lets the idempotency
+    middleware respond to `LockHeld` and `Busy`. An explicit option wins over it.
+
     With `literal_strings`, `{{` in a plain string is text, and only a `Template` is a template.
 
     With `start_without_node`, a worker's `start`, `Steps.register` and a group's `create` return
@@ -72,13 +77,14 @@ class Handfast(BlockingClient):
         token: str | Path | None = None,
         ca_file: str | os.PathLike[str] | None = None,
         timeout: float = 10,
-        literal_strings: bool = False,
-        start_without_node: bool = False,
+        edition: int | None = None,
+        literal_strings: bool | None = None,
+        start_without_node: bool | None = None,
         fail_fast: bool = False,
     ) -> None:
-        self._link = link_to(BlockingIo, url, token, ca_file, timeout, literal_strings)
-        self._link.start_without_node = start_without_node
-        self._link.fail_fast = fail_fast
+        defaults = defaults_of(edition)
+        self._link = link_to(BlockingIo, url, token, ca_file, timeout)
+        self._link.set_options(defaults, literal_strings, start_without_node, fail_fast)
         self._leases = Leases(self._link)
 
     def transaction(
@@ -204,7 +210,8 @@ class Handfast(BlockingClient):
     ) -> wire.Saga:
         """Stores a saga's definition. Applying the same one again changes nothing.
 
-        For a definition from a file, whose strings are templates, pass `literal_strings=False`.
+        Its plain strings are templates, as in a file, unless this call or else the client has
+        `literal_strings=True`. The client's edition does not count.
         """
         return block(outcome.apply_saga(self._link, definition, reason, literal_strings))
 

@@ -103,8 +103,9 @@ class AsyncFlows:
         options = {"query": {"start": start}, "headers": because(reason)}
         body, action = dict(definition), definition.get("on_overdue")
         if action and "message" in action:
-            is_literal = self._link.literal_strings if literal_strings is None else literal_strings
-            message = DefinitionStrings(is_literal).message(action["message"], "on_overdue")
+            if literal_strings is None:
+                literal_strings = self._link.literal_strings_in_definitions
+            message = DefinitionStrings(literal_strings).message(action["message"], "on_overdue")
             body["on_overdue"] = {**action, "message": message}
         return cast(Flow, await self._link.json("PUT", path, body, **options))
 

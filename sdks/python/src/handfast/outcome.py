@@ -445,8 +445,9 @@ async def delete_saga(link: Link, name: str) -> None:
 async def apply_saga(
     link: Link, definition: wire.SagaDefinition, reason: str | None, is_literal: bool | None
 ) -> wire.Saga:
-    strings = DefinitionStrings(link.literal_strings if is_literal is None else is_literal)
-    body = strings.saga(definition)
+    if is_literal is None:
+        is_literal = link.literal_strings_in_definitions
+    body = DefinitionStrings(is_literal).saga(definition)
     body["branches"] = [exact(branch) for branch in body["branches"]]
     path = f"/v1/sagas/{escape(definition['name'])}"
     return cast(wire.Saga, await link.json("PUT", path, body, headers=because(reason)))

@@ -26,7 +26,7 @@ def handfast_settings() -> Mapping[str, object]:
 
 @pytest.fixture
 def handfast_options() -> Mapping[str, Any]:
-    """The client's keywords, such as `literal_strings`."""
+    """The client's keywords, such as `edition`."""
     return {}
 
 
@@ -49,12 +49,18 @@ def hf(handfast_node: Node, handfast_options: Mapping[str, Any]) -> Iterator[Han
 
 @pytest.fixture
 def handfast_sagas(
-    handfast_resources: Mapping[str, str], handfast_settings: Mapping[str, object]
+    handfast_resources: Mapping[str, str],
+    handfast_settings: Mapping[str, object],
+    handfast_options: Mapping[str, Any],
 ) -> Iterator[Callable[..., SagaTest]]:
-    """Takes sagas or your `Steps`, and a worker's keywords, and serves them on a new node."""
+    """Takes sagas or your `Steps`, and a worker's keywords, and serves them on a new node.
+
+    Its client has the keyword `edition`, or else that of `handfast_options`.
+    """
+    edition = {"edition": handfast_options.get("edition")}
     with ExitStack() as stack:
         yield lambda *served, **options: stack.enter_context(
-            SagaTest(served, handfast_resources, handfast_settings, **options)
+            SagaTest(served, handfast_resources, handfast_settings, **edition | options)
         )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import enum
 import math
 from collections.abc import Callable, Sequence
 from typing import Any, TypedDict
@@ -26,6 +27,12 @@ _THREADS = 32
 _TASKS = 64
 
 
+class _Unset(enum.Enum):
+    """Stands for the edition's default where `None` means "off"."""
+
+    UNSET = enum.auto()
+
+
 class Options(TypedDict, total=False):
     """The keywords of `hf.worker`."""
 
@@ -44,7 +51,8 @@ class Options(TypedDict, total=False):
     remove_barrier_rows_after: Duration | None
     """How long after a run's end the barrier keeps its steps' rows and outputs. For ever if `None`.
 
-    It must be at most half of the node's `retention_ms`.
+    It must be at most half of the node's `retention_ms`. The default is 3 days if the client has an
+    edition, and otherwise `None`.
     """
 
 
@@ -60,7 +68,7 @@ class _Base:
         context: Callable[[], Any] | None = None,
         health_address: str | None = None,
         around_call: CallHook | None = None,
-        remove_barrier_rows_after: Duration | None = None,
+        remove_barrier_rows_after: Duration | _Unset | None = _Unset.UNSET,
         **unknown: object,
     ) -> None:
         if unknown:
@@ -72,9 +80,12 @@ class _Base:
         seconds = math.inf if grace is None else durations.to_seconds(grace, "grace")
         address = None if health_address is None else health.parse_address(health_address)
         own_link, old_rows = link.blocking_copy(), None
+        is_default = remove_barrier_rows_after is _Unset.UNSET
+        if remove_barrier_rows_after is _Unset.UNSET:
+            remove_barrier_rows_after = link.defaults.remove_barrier_rows_after_seconds
         if remove_barrier_rows_after is not None:
             after = durations.to_seconds(remove_barrier_rows_after, "remove_barrier_rows_after")
-            old_rows = OldRows(own_link, self._functions, after)
+            old_rows = OldRows(own_link, self._functions, after, is_default=is_default)
         self._dispatcher = Dispatcher(
             own_link, self._functions, concurrency, seconds, address, old_rows
         )

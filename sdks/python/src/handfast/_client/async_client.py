@@ -17,6 +17,7 @@ from .._blocks.open_transaction import Sessions
 from .._blocks.outbox import OpenOutbox
 from .._blocks.recorded_block import RecordedBlock, RecordedOutbox
 from .._blocks.retry import retry
+from .._edition import defaults_of
 from .._fields.keywords import check_attempts
 from .._fields.labels import Labels
 from .._io import AsyncIo
@@ -57,13 +58,14 @@ class AsyncHandfast(AsyncClient):
         token: str | Path | None = None,
         ca_file: str | os.PathLike[str] | None = None,
         timeout: float = 10,
-        literal_strings: bool = False,
-        start_without_node: bool = False,
+        edition: int | None = None,
+        literal_strings: bool | None = None,
+        start_without_node: bool | None = None,
         fail_fast: bool = False,
     ) -> None:
-        self._link = link_to(AsyncIo, url, token, ca_file, timeout, literal_strings)
-        self._link.start_without_node = start_without_node
-        self._link.fail_fast = fail_fast
+        defaults = defaults_of(edition)
+        self._link = link_to(AsyncIo, url, token, ca_file, timeout)
+        self._link.set_options(defaults, literal_strings, start_without_node, fail_fast)
         self._leases = Leases(self._link)
 
     def transaction(

@@ -23,6 +23,7 @@ from urllib.parse import quote
 import httpx
 
 from .. import cancellation, json, wire
+from .._edition import RELEASED, Defaults
 from .._io import AsyncIo, Backoff, BlockingIo, Fault, Flow, Io, ReceivedResponse, Request
 from .._lean_http import LeanRequest
 from ..errors import HandfastError, NotHandfast, Unknown, Unreachable, error_of
@@ -149,9 +150,7 @@ class Link:
         self.bases = bases
         self.timeout = timeout
         self.at = 0
-        self.literal_strings = False
-        self.start_without_node = False
-        self.fail_fast = False
+        self.set_options(RELEASED, None, None, False)
         # By the names that the log gives them.
         self.deferred: dict[str, Deferred] = {}
         self._outage = Outage(len(bases))
@@ -162,6 +161,24 @@ class Link:
         self._token = None if token is None else Token(token)
         self._probed = [float("-inf")] * len(bases)
         self._silences = [0] * len(bases)
+
+    def set_options(
+        self,
+        defaults: Defaults,
+        literal_strings: bool | None,
+        start_without_node: bool | None,
+        fail_fast: bool,
+    ) -> None:
+        """An option that is `None` is left to the edition."""
+        self.defaults = defaults
+        self.literal_strings_in_definitions = bool(literal_strings)
+        if literal_strings is None:
+            literal_strings = defaults.literal_strings
+        if start_without_node is None:
+            start_without_node = defaults.start_without_node
+        self.literal_strings = literal_strings
+        self.start_without_node = start_without_node
+        self.fail_fast = fail_fast
 
     @property
     def has_token(self) -> bool:
@@ -369,7 +386,6 @@ def link_to(
     token: str | Path | None,
     ca_file: str | PathLike[str] | None,
     timeout: float,
-    literal_strings: bool,
 ) -> Link:
     # The token of the environment goes only to the address of the environment.
     if url is None:
@@ -381,6 +397,5 @@ def link_to(
             token = Path(file) if file else variable("HANDFAST_TOKEN") or None
     bases = addresses(url)
     link = Link(io(tls(bases, ca_file)), bases, token, timeout)
-    link.literal_strings = literal_strings
     link.ca_file = None if ca_file is None else os.path.abspath(ca_file)
     return link

@@ -44,6 +44,8 @@ class Source:
     is_list: bool = False
     is_foreign: bool = False
     """Whether it is the output of a branch that is no function."""
+    is_uuid_key: bool = False
+    """Whether it is the step's key as a UUID. A branch may be named `uuid_key`, and then wins."""
 
 
 class Function:
@@ -59,6 +61,7 @@ class Function:
         self.is_external = False
         self.pauses = False
         """Whether it is the do of a step that waits for an operator when its retries are over."""
+        self.guesses_output_for_none = True
         self.input_schema: _types.Schema | None = None
         """Set if no other function may have checked the input before this one."""
         self.saga_branches: Callable[[], Any] | None = None
@@ -94,7 +97,7 @@ class Function:
         return "output" in self._hints
 
     def _parameter_hint(self, parameter: inspect.Parameter, source: Source) -> Any:
-        if parameter.name in _UNTYPED:
+        if parameter.name in _UNTYPED or source.is_uuid_key:
             return Any
         hint = self._hint(parameter.name, parameter.annotation, None)
         if hint is None:
@@ -126,9 +129,13 @@ class Function:
         fields = ["input", *["item", "index"] * has_items, *["reason"] * is_after_abort]
         body: dict[str, Any] = {name: Template("{{" + name + "}}") for name in fields}
         end = "?}}" if is_after_abort else "}}"
-        if needs := [name for name in self._hints if name not in OWN_PARAMETERS]:
+        if needs := [name for name in self._hints if self._is_output(name)]:
             body["outputs"] = {name: Template("{{" + name + end) for name in needs}
         return body
+
+    def _is_output(self, name: str) -> bool:
+        """Whether a parameter takes the output of an earlier branch."""
+        return name not in OWN_PARAMETERS and not self._sources[name].is_uuid_key
 
     async def run(self, call: Call, db: Any, output: bytes | None) -> bytes:
         """Runs the function, and returns its output as JSON. `output` is that of an undo's do."""
@@ -166,24 +173,28 @@ class Function:
             _log.warning("%s", message)
 
     def warn_of_null_tests(self, branches: Any) -> None:
-        """Warns if a condition cannot tell a result of `None` from a step that has not run."""
+        if self.guesses_output_for_none and (cause := self.unclear_null_test(branches)):
+            self._warn_once("null", cause)
+
+    def unclear_null_test(self, branches: Any) -> str | None:
+        """Cause and cure, if a condition cannot tell a result of `None` from a step not run."""
         name = self.name
         if not _types.allows_none(self.returns):
-            return
+            return None
         if any(one["name"] == name and "for_each" in one for one in branches):
-            return
+            return None
         tests = [text for branch in branches for text in nothing.null_tests(name, branch)]
-        if _types.names_none(self.returns):
-            # The type declares None as a value, so null is clear once the step is known to be done.
+        if _types.names_none(self.returns) or not self.guesses_output_for_none:
+            # None is a value here, so null is clear once the step is known to be done.
             may_be_left_out = nothing.output_for(name, branches) is not None
             tests = [text for text in tests if may_be_left_out and f"ran({name})" not in text]
-        if tests:
-            self._warn_once(
-                "null",
-                f"a condition compares `{name}` with null, and `{name}` may return None. To test "
-                f"the step, write `refused({name})` or `ran({name})`. To test its value, declare "
-                f"a type such as `-> dict | None`, and write `ran({name}) && {name} == null`",
-            )
+        if not tests:
+            return None
+        return (
+            f"a condition compares `{name}` with null, and `{name}` may return None. To test "
+            f"the step, write `refused({name})` or `ran({name})`. To test its value, declare "
+            f"a type such as `-> dict | None`, and write `ran({name}) && {name} == null`"
+        )
 
     async def _result(self, arguments: dict[str, Any]) -> Any:
         result = None
@@ -207,7 +218,7 @@ class Function:
 
     @cached_property
     def _instead_of_null(self) -> bytes | None:
-        if self.saga_branches is None:
+        if self.saga_branches is None or not self.guesses_output_for_none:
             return None
         branches = self.saga_branches()
         # A route can serve a saga that another process has registered.
@@ -227,6 +238,7 @@ class Function:
         stored = {**body.get("outputs", {}), "output": own_output}
         given = {name: nothing.unmarked(one) for name, one in stored.items()} | body
         given |= {"db": db, "key": f"{call.gid}/{call.branch}", "gid": call.gid, "call": call}
+        given |= {name: call.uuid_key for name in self._hints if self._sources[name].is_uuid_key}
         # A run with input that only Python refuses ends at its first function.
         if self.input_schema is not None:
             warn = partial(self._warn_once, "defaults of input")
@@ -260,4 +272,4 @@ class Function:
     def _has_passed_a_function(self, name: str, hint: Any) -> bool:
         if name == "input":
             return hint is self._input and self.input_schema is None
-        return name not in OWN_PARAMETERS and not self._sources[name].is_foreign
+        return self._is_output(name) and not self._sources[name].is_foreign

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, cast
 
-from .. import wire
+from .. import _edition, wire
 from .._fields.event_ids import has_generated_id
 from .._fields.starts import started_saga
 from .._link.node_calls import Link, escape, present
@@ -30,6 +30,12 @@ class _Match(NamedTuple):
 
     sent: wire.SagaDefinition
     stored: wire.SagaDefinition
+
+
+def log_missing_editions(link: Link, sagas: Sequence[Saga]) -> None:
+    """Apart from `register`, which is repeated while the node is down."""
+    if sagas:
+        _edition.log_if_missing({str(saga): saga._defaults for saga in sagas}, link.defaults)
 
 
 async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> list[OpenRuns]:

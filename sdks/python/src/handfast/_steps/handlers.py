@@ -92,6 +92,7 @@ class BaseSteps:
         self._verifier = _verifier_of(secret)
         self._sagas: dict[str, Saga] = {}
         self._deferred_registration: Deferred | None = None
+        self._has_registered = False
         # Adding a listener is not safe while other threads run queries.
         watch_other_connections(database)
 
@@ -164,6 +165,9 @@ class BaseSteps:
 
     async def _register(self, link: Link, ignore: Sequence[str]) -> list[OpenRuns]:
         sagas = [*self._sagas.values()]
+        if not self._has_registered:
+            self._has_registered = True
+            deployment.log_missing_editions(link, sagas)
         task = f"the registration of {', '.join(f'`{saga}`' for saga in sagas)}"
         register = functools.partial(deployment.register, sagas=sagas, ignore=ignore)
         elsewhere = await start_up.now_or_later(link, task, register)

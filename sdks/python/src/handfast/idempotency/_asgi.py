@@ -26,12 +26,21 @@ class AsgiMiddleware:
     """Runs each request with an `Idempotency-Key` once, and repeats its response.
 
     `service` separates the keys of services that share a node. The first rule that applies counts.
+
+    With `handle_errors`, which the client's edition turns on, a `LockHeld` or `Busy` that the
+    application does not handle gets 409 or 429, so that a retry under the same key can work.
     """
 
     def __init__(
-        self, app: App, hf: AsyncHandfast, service: str, rules: Sequence[Rule] = ()
+        self,
+        app: App,
+        hf: AsyncHandfast,
+        service: str,
+        rules: Sequence[Rule] = (),
+        *,
+        handle_errors: bool | None = None,
     ) -> None:
-        self._app, self._keys = app, Keys(hf._link, service, rules)
+        self._app, self._keys = app, Keys(hf._link, service, rules, handle_errors)
         # A loop holds its tasks only weakly.
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -54,13 +63,16 @@ class AsgiMiddleware:
         run = await self._keys.begin(rule, of_asgi(scope, body))
         if isinstance(run, Response):
             return await _send(send, run)
-        recorder = _Recorder(rule, run, body, send)
+        recorder = _Recorder(rule, run, body, send, self._keys.handles_errors)
         # These extensions would send the body past the recorder.
         extensions = scope.get("extensions") or {}
         extensions = {n: v for n, v in extensions.items() if not n.startswith("http.response.")}
         scope = {**scope, "extensions": extensions, "handfast.run": run}
         try:
             await self._app(scope, recorder.receive, recorder.send)
+        except Exception as error:
+            if not await recorder.respond_to(error):
+                raise
         finally:
             await recorder.close()
 
@@ -68,8 +80,12 @@ class AsgiMiddleware:
 class _Recorder:
     """Holds a response back until it is stored. Of a large one, it holds back only the end."""
 
-    def __init__(self, rule: Rule, run: Run | None, body: bytes, send: Send) -> None:
+    def __init__(
+        self, rule: Rule, run: Run | None, body: bytes, send: Send, handles_errors: bool
+    ) -> None:
         self._most, self._run, self._send = rule.response_bytes_max, run, send
+        self._handles_errors = handles_errors
+        self._holds_500 = False
         self._request: bytes | None = body
         self._head, self._held = Response(500), bytearray()
         self._is_streaming = False
@@ -92,11 +108,27 @@ class _Recorder:
         if not self._is_streaming and (len(self._held) > self._most or self._run is None):
             self._is_streaming = True
             await _start(self._send, self._head.status, [*self._head.headers, NOT_STORED])
-        if not message.get("more_body"):
+        if message.get("more_body"):
+            if self._is_streaming and len(self._held) > 1:
+                part, self._held = bytes(self._held[:-1]), self._held[-1:]
+                await _body(self._send, part, more=True)
+        elif self._handles_errors and self._head.status == 500 and not self._is_streaming:
+            # Starlette raises the exception only after it has sent the 500 for it.
+            self._holds_500 = True
+            self._ended.set()
+        else:
             await self._end()
-        elif self._is_streaming and len(self._held) > 1:
-            part, self._held = bytes(self._held[:-1]), self._held[-1:]
-            await _body(self._send, part, more=True)
+
+    async def respond_to(self, error: BaseException | None) -> bool:
+        """Whether it has told the caller to retry."""
+        if not self._handles_errors or self._run is None or self._is_streaming:
+            return False
+        self._run._unhandled_error = error
+        if (retry := self._run._retry_response()) is None:
+            return False
+        self._head, self._held = retry, bytearray(retry.body)
+        await self._end()
+        return True
 
     async def _end(self) -> None:
         run, self._run = self._run, None
@@ -110,7 +142,12 @@ class _Recorder:
         self._ended.set()
 
     async def close(self) -> None:
-        if self._run is not None:
+        if self._run is None:
+            return
+        if self._holds_500:
+            if not await self.respond_to(self._run._unhandled_error):
+                await self._end()
+        else:
             response = await self._run.break_off()
             if self._run.end != "retry" and not self._is_streaming:
                 await _send(self._send, response)

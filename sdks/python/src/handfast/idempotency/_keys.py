@@ -20,6 +20,7 @@ from ._answers import accepted, refusal, replayed
 from ._fingerprint import caller, fingerprint, of_route
 from ._rule import Rule
 from ._run import KEEP_TRYING, Run, log
+from ._unhandled import watch_frameworks
 
 _SAFE = ("GET", "HEAD", "OPTIONS", "TRACE", "CONNECT")
 _POLLED = re.compile(r"/\.handfast/keys/([^/]+)/([A-Z]+)(/.*)")
@@ -51,7 +52,9 @@ def broken(rule: Rule) -> Response:
 class Keys:
     """The keys of one service at a node."""
 
-    def __init__(self, link: Link, service: str, rules: Sequence[Rule]) -> None:
+    def __init__(
+        self, link: Link, service: str, rules: Sequence[Rule], handle_errors: bool | None = None
+    ) -> None:
         if not re.fullmatch(r"[!-~]{1,200}", service):
             raise ValueError("`service` must be 1 to 200 of visible ASCII, without spaces")
         for at, rule in enumerate(rules):
@@ -59,6 +62,11 @@ class Keys:
                 rule.check_after(earlier)
         self._link, self._service, self._rules = link, service, [*rules, Rule()]
         self._lost: set[str] = set()
+        self.handles_errors = (
+            link.defaults.handle_errors if handle_errors is None else handle_errors
+        )
+        if self.handles_errors:
+            watch_frameworks()
 
     def _rule(self, method: str, path: str) -> Rule:
         return next(rule for rule in self._rules if rule.applies(method, path))

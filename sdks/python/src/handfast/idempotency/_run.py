@@ -12,6 +12,7 @@ from typing import Any
 
 from .. import json, wire
 from .._db.connection import blocking, resolved
+from .._frameworks import retry_later
 from .._http import Request, Response
 from .._io import Backoff, block
 from .._link.lease_renewal import Renewal, may_pass
@@ -83,6 +84,8 @@ class Run:
         self._renewal = Renewal(
             link, f"{self._path}:renew", self._owner, self._lease_ms, time.monotonic()
         )
+        self._unhandled_error: BaseException | None = None
+        """The exception for which the application has had no handler."""
         self.attempt: int = grant["attempt"]
         """The number of this run. It is above 1 if an earlier one ended without a response."""
 
@@ -128,6 +131,11 @@ class Run:
         except (HandfastError, Unknown) as error:
             raise StepNotRecorded(f"the result of `{name}` is not recorded: {error}") from error
         return result
+
+    def _retry_response(self) -> Response | None:
+        """The response in place of a 500, if the request has failed for a reason that passes."""
+        error = self._unhandled_error
+        return retry_later.response_to(error) if isinstance(error, retry_later.ERRORS) else None
 
     async def complete(self, head: Response, body: bytes | None) -> Response | None:
         """Stores the response. Returns what the caller must get in its place, if anything.

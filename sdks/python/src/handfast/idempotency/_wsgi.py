@@ -26,10 +26,21 @@ class WsgiMiddleware:
     """Runs each request with an `Idempotency-Key` once, and repeats its response.
 
     `service` separates the keys of services that share a node. The first rule that applies counts.
+
+    With `handle_errors`, which the client's edition turns on, a `LockHeld` or `Busy` that the
+    application does not handle gets 409 or 429, so that a retry under the same key can work.
     """
 
-    def __init__(self, app: App, hf: Handfast, service: str, rules: Sequence[Rule] = ()) -> None:
-        self._app, self._keys = app, Keys(hf._link, service, rules)
+    def __init__(
+        self,
+        app: App,
+        hf: Handfast,
+        service: str,
+        rules: Sequence[Rule] = (),
+        *,
+        handle_errors: bool | None = None,
+    ) -> None:
+        self._app, self._keys = app, Keys(hf._link, service, rules, handle_errors)
 
     def __call__(self, environ: Environ, start: Start) -> Iterable[bytes]:
         way = block(self._keys.way(of_wsgi(environ)))
@@ -65,13 +76,17 @@ class WsgiMiddleware:
                     start(_line(head.status), [*head.headers, NOT_STORED])
                     return _Large(run, head, bytes(held), parts)
         except BaseException as error:
+            run._unhandled_error = error
+            if self._keys.handles_errors and (retry := run._retry_response()):
+                return _complete(start, run, retry)
             response = block(run.break_off())
             if run.end == "retry" or not isinstance(error, Exception):
                 raise
             log.exception("a request broke off; it is not known whether it was done")
             return _send(start, response)
         head.body = bytes(held)
-        return _send(start, block(run.complete(head, head.body)) or head)
+        retry = run._retry_response() if self._keys.handles_errors else None
+        return _complete(start, run, retry or head)
 
 
 class _Large:
@@ -137,6 +152,10 @@ def _read(rule: Rule, environ: Environ) -> bytes | Response:
 
 def _line(status: int) -> str:
     return f"{status} {responses.get(status, 'Unknown')}"
+
+
+def _complete(start: Start, run: Run, response: Response) -> list[bytes]:
+    return _send(start, block(run.complete(response, response.body)) or response)
 
 
 def _send(start: Start, response: Response) -> list[bytes]:

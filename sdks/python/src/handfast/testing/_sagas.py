@@ -87,7 +87,8 @@ class _Route:
 class SagaTest:
     """Serves sagas on a node of its own: in workers, or as they are mounted with `Steps`.
 
-    `hf` is a client of that node, and `calls` has the names of the functions that were called.
+    `hf` is a client of that node, with the `edition`, or else with `literal_strings`. `calls` has
+    the names of the functions that were called.
     `resources` and `settings` are those of `Node`, and further keywords those of `hf.worker`.
     """
 
@@ -96,6 +97,8 @@ class SagaTest:
         steps: BaseSteps | Saga | Sequence[BaseSteps | Saga],
         resources: Mapping[str, str] | None = None,
         settings: Mapping[str, object] | None = None,
+        *,
+        edition: int | None = None,
         **options: Unpack[Options],
     ) -> None:
         served = steps if isinstance(steps, Sequence) else [steps]
@@ -111,7 +114,9 @@ class SagaTest:
             for route in routes:
                 addresses |= route.serve(stack, loop)
             self.node: Node = stack.enter_context(Node(addresses, settings))
-            self.hf = stack.enter_context(Handfast(self.node.url, literal_strings=True))
+            literal = True if edition is None else None
+            client = Handfast(self.node.url, edition=edition, literal_strings=literal)
+            self.hf = stack.enter_context(client)
             for route in routes:
                 route.steps.register(self.hf)
             options.setdefault("grace", 0)
