@@ -22,10 +22,10 @@ class Original:
                 [*command, "forks"], cwd=directory, env=variables, stdin=other_end
             )
 
-    def fork(self, urls: str, token: str) -> "Copy":
+    def fork(self, *values: str) -> "Copy":
         (its_input, stdin), (stdout, its_output) = os.pipe(), os.pipe()
         with self._lock:
-            socket.send_fds(self._requests, [f"{urls} {token}".encode()], [its_input, its_output])
+            socket.send_fds(self._requests, [" ".join(values).encode()], [its_input, its_output])
             os.close(its_input)
             os.close(its_output)
             return Copy(self, int(self._response()), stdin, stdout)

@@ -9,9 +9,9 @@ import subprocess
 import threading
 from decimal import Decimal
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
-from . import PATIENCE, TOKEN
+from . import EDITION, PATIENCE, TOKEN
 from .forks import Copy, Original
 
 ROOT = Path(__file__).parents[3]
@@ -19,6 +19,26 @@ INHERITED = ["PATH", "PYTHONPYCACHEPREFIX", "NODE_COMPILE_CACHE"]
 LANGUAGES: dict[str, Any] = json.loads((ROOT / "sdks/conformance/languages.json").read_text())
 if chosen := os.environ.get("HANDFAST_TEST_LANGUAGES"):
     LANGUAGES = {language: LANGUAGES[language] for language in chosen.split(",")}
+FORCED_EDITION = os.environ.get("HANDFAST_TEST_EDITION")
+if FORCED_EDITION and FORCED_EDITION not in (str(EDITION), "none"):
+    raise ValueError(f"HANDFAST_TEST_EDITION is `{FORCED_EDITION}`: write `{EDITION}` or `none`")
+
+Edition = int | Literal["usual"] | None
+
+
+def usual_edition(language: str) -> int | None:
+    """The edition of a language's clients and sagas, in scenarios that do not choose one."""
+    if FORCED_EDITION:
+        return None if FORCED_EDITION == "none" else EDITION
+    return LANGUAGES[language].get("edition")
+
+
+def with_edition(saga: dict[str, Any], edition: int | None) -> dict[str, Any]:
+    """A saga that has the field `edition`, also as `None`, has chosen for itself."""
+    if edition and "edition" not in saga:
+        # Scenarios abort runs by letting a step fail.
+        saga = {"edition": edition, "on_exhausted": "abort"} | saga
+    return {name: value for name, value in saga.items() if (name, value) != ("edition", None)}
 
 
 def launch_settings(language: str) -> tuple[list[str], dict[str, str]]:
@@ -34,19 +54,26 @@ def original(language: str) -> Original:
     return Original(command, ROOT, variables)
 
 
-def launch(language: str, urls: str, token: str) -> subprocess.Popen[bytes] | Copy:
+def launch(
+    language: str, urls: str, token: str, edition: int | None
+) -> subprocess.Popen[bytes] | Copy:
+    own = {"HANDFAST_URL": urls, "HANDFAST_TOKEN": token}
+    if edition:
+        own["HANDFAST_TEST_EDITION"] = str(edition)
     if LANGUAGES[language].get("forks"):
-        return original(language).fork(urls, token)
+        return original(language).fork(*own.values())
     command, variables = launch_settings(language)
-    variables |= {"HANDFAST_URL": urls, "HANDFAST_TOKEN": token}
     return subprocess.Popen(
-        command, cwd=ROOT, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        command, cwd=ROOT, env=variables | own, stdin=subprocess.PIPE, stdout=subprocess.PIPE
     )
 
 
 class Program:
-    def __init__(self, language: str, urls: str, token: str = TOKEN) -> None:
-        self.process = launch(language, urls, token)
+    def __init__(
+        self, language: str, urls: str, token: str = TOKEN, edition: Edition = "usual"
+    ) -> None:
+        self.edition = usual_edition(language) if edition == "usual" else edition
+        self.process = launch(language, urls, token, self.edition)
         self.lines: queue.Queue[bytes | None] = queue.Queue()
         self.listener = threading.Thread(target=self.listen, daemon=True)
         self.listener.start()
@@ -72,7 +99,9 @@ class Program:
         assert line is not None, "the program has ended"
         return json.loads(line, parse_float=Decimal)
 
-    def send(self, op: str, **fields: object) -> None:
+    def send(self, op: str, **fields: Any) -> None:
+        if "sagas" in fields:
+            fields["sagas"] = [with_edition(saga, self.edition) for saga in fields["sagas"]]
         self.write(json.dumps({"op": op, **fields}))
 
     def run(self, op: str, **fields: object) -> Any:

@@ -6,17 +6,19 @@ from . import PATIENCE
 from .application import ORDER
 from .functions import Functions, Json
 from .node import Node
-from .program import Program
+from .program import Edition, Program
 from .workers import worker_saga
 
 
 class WorkerApplication:
     """Scenarios use it one after another, because starting a program takes longest of all."""
 
-    def __init__(self, language: str, node: Node, functions: Functions) -> None:
+    def __init__(
+        self, language: str, node: Node, functions: Functions, edition: Edition = "usual"
+    ) -> None:
         self.node, self.functions = node, functions
         self._language = language
-        self.program = Program(language, node.url)
+        self.program = Program(language, node.url, edition=edition)
         self._is_working = False
 
     def declare(self, name: str, database_url: str, *branches: Json, **fields: object) -> None:
@@ -43,7 +45,7 @@ class WorkerApplication:
 
     def replace_program(self) -> None:
         self.program.kill()
-        self.program = Program(self._language, self.node.url)
+        self.program = Program(self._language, self.node.url, edition=self.program.edition)
         self._is_working = False
 
     def gid(self, name: object) -> str:

@@ -405,7 +405,8 @@ async def delete_flow(hf: Any, command: Json) -> Json:
 
 CANCEL_SCOPES: list[Any] = []
 JOBS: dict[str, str] = {}
-OUTAGE_OPTIONS = ["start_without_node", "fail_fast"]
+# The client's option for each field of a command.
+OPTIONS = {"literal": "literal_strings"} | {it: it for it in ("start_without_node", "fail_fast")}
 OPS = [submit, saga, session, outbox, lock, append, follow, consume, project, serve]
 OPS += [start, wait, signal, cancel, cancel_run, snapshot, cut]
 OPS += [apply_flow, flows, flow, flow_runs, flow_run, delete_flow]
@@ -422,9 +423,8 @@ async def main() -> None:
         command = json.loads(line)
         try:
             file = Path(command["token_file"]) if "token_file" in command else None
-            options = {name: True for name in OUTAGE_OPTIONS if command.get(name)}
-            timeout_ms = command.get("timeout_ms", 10_000)
-            hf = client(timeout_ms, command.get("literal", False), file, **options)
+            options = {name: command[field] for field, name in OPTIONS.items() if field in command}
+            hf = client(command.get("timeout_ms", 10_000), file, **options)
             say(await ops[command["op"]](hf, command))
         except (handfast.Aborted, handfast.Unknown) as end:
             say(outcome_of(end))

@@ -5,6 +5,8 @@ import os
 import socket
 import sys
 
+VARIABLES = ["HANDFAST_URL", "HANDFAST_TOKEN", "HANDFAST_TEST_EDITION"]
+
 
 def become_a_copy() -> None:
     """Returns only in the copies. README.md has the protocol."""
@@ -28,5 +30,5 @@ def become_a_copy() -> None:
             for standard, pipe in enumerate(pipes):
                 os.dup2(pipe, standard)
                 os.close(pipe)
-            os.environ["HANDFAST_URL"], os.environ["HANDFAST_TOKEN"] = request.decode().split()
+            os.environ.update(zip(VARIABLES, request.decode().split(), strict=False))
             return

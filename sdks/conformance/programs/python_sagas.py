@@ -73,11 +73,11 @@ async def fall_sick(told: Json) -> None:
     if told.get("exit"):
         os._exit(1)
     if "await_run" in told:
-        run = await done(client(60_000, False).get_run(told["await_run"]))
+        run = await done(client(60_000).get_run(told["await_run"]))
         await done(run.wait())
     if "start_child" in told:
         child = told["start_child"]
-        await done(client(60_000, False).start_saga(child["saga"], None, child["gid"]))
+        await done(client(60_000).start_saga(child["saga"], None, child["gid"]))
 
 
 def function(hook: str, place: Json, branch: Json) -> Any:
@@ -110,7 +110,8 @@ def function(hook: str, place: Json, branch: Json) -> Any:
     async def awaited(**given: Any) -> Any:
         return await work(given)
 
-    names = ["input", "gid", "key", *needs] + ["db"] * (branch["function"] != "external")
+    names = ["input", "gid", "key", "uuid_key", *needs]
+    names += ["db"] * (branch["function"] != "external")
     names += ["item", "index"] * ("for_each" in branch) + ["output"] * (place["call"] == "undo")
     names += ["reason"] * (branch["function"] == "after_abort")
     result = awaited if IS_ASYNC else lambda **given: callback(work)(given)
@@ -124,7 +125,8 @@ def as_template(text: Any) -> Any:
 
 
 def declare(command: Json, declared: Json) -> handfast.Saga:
-    fields = {name: declared.get(name) for name in ("version", "deadline_ms", "on_exhausted")}
+    names = ("version", "edition", "deadline_ms", "on_exhausted")
+    fields = {name: declared.get(name) for name in names}
     if not declared.get("in_workers"):
         fields |= {"resource": "service", "prefix": command["prefix"]}
     if "queue" in declared:
@@ -181,7 +183,7 @@ async def code_serve(_: Any, command: Json) -> Json:
 
 async def code_register(hf: Any, command: Json) -> Json:
     _, steps = mounted(command)
-    hf = client(10_000, False, command["token"]) if "token" in command else hf
+    hf = client(10_000, command["token"]) if "token" in command else hf
     try:
         newer = await done((steps.register_async if IS_ASYNC else steps.register)(hf))
     except handfast.MissingHandlers as error:

@@ -100,7 +100,8 @@ def test_numbers_and_text_keep_their_form(program, service, name):
         "text": "ü \"'\\ 🂡 12345678901234567890",
     }
     do = {"call": "POST /a", "body": "{{input.values}}"}
-    ended = program.run("submit", gid=name, input={"values": values}, branches=[step(do=do)])
+    fields = {"gid": name, "input": {"values": values}, "branches": [step(do=do)]}
+    ended = program.run("submit", **fields, literal=False)
     assert json.loads(service.of(name)[0].body) == values
     assert ended["outputs"] == {"a": values}
 

@@ -102,7 +102,7 @@ def test_every_language_makes_the_definition_of_the_contract(language):
         {"name": "thanks", "function": "after_commit", "needs": ["book"]},
     ]
     # A definition needs no node.
-    program = Program(language, "http://127.0.0.1:1")
+    program = Program(language, "http://127.0.0.1:1", edition=None)
     try:
         made = program.run("code_definition", sagas=[worker_saga("order", branches)])
     finally:
