@@ -1,5 +1,6 @@
 name: order
 version: 1
+edition: 2027
 description: Take an order, charge the card, reserve what is ordered, book the courier.
 
 input:
@@ -15,7 +16,6 @@ input:
     address: { type: string }
 
 deadline: 7d
-defaults: { on_exhausted: pause }
 
 # A step comes after the one before it. If one is refused, those before it are undone, the last one
 # first. If one keeps failing for 30 s, the run pauses until `handfast tx retry`.

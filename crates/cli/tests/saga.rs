@@ -40,7 +40,7 @@ fn lint_exits_with_1_for_errors_and_with_strict_for_warnings() {
     let directory = tempfile::tempdir().unwrap();
     let good = file(&directory, "good.yaml", GOOD);
     let (code, out, err) = run(&["saga", "lint", &good, "--strict"]);
-    assert_eq!((code, err.as_str()), (0, ""), "{out}");
+    assert!(code == 0 && err.lines().all(|line| line.contains("no edition")), "{out}{err}");
     let warned = file(&directory, "warned.yaml", &GOOD.replace("deadline_ms: 9\n", ""));
     let (code, out, _) = run(&["saga", "lint", &warned]);
     assert_eq!(code, 0);

@@ -43,7 +43,8 @@ pub struct Plan {
         alias = "terms_with_choices",
         alias = "terms_with_joins",
         alias = "terms_with_pauses",
-        alias = "terms_with_queue"
+        alias = "terms_with_queue",
+        alias = "terms_with_uuid_keys"
     )]
     pub terms: Terms,
     /// The plan of each branch.
@@ -59,12 +60,14 @@ pub struct Plan {
 /// from any storage: they would ignore the rules, and call what is to be skipped or to wait. The
 /// same holds for a serializable plan, which they would continue without its locks, and for
 /// lists, fallbacks and several signals. A joinable plan they would let anybody commit, and a
-/// run that is to pause they would abort. A queued run they would begin without its locks.
+/// run that is to pause they would abort. A queued run they would begin without its locks, and a
+/// call whose key is a UUID they would repeat with another key.
 impl Serialize for Plan {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let mut plan = to.serialize_struct("Plan", 2 + usize::from(self.calls_after_sync))?;
         let terms = match self.terms.serializable {
             _ if self.terms.queue.is_some() => "terms_with_queue",
+            _ if self.terms.has_uuid_keys => "terms_with_uuid_keys",
             _ if !self.terms.pausing_steps.is_empty() => "terms_with_pauses",
             _ if self.terms.is_joinable() => "terms_with_joins",
             _ if self.has_choices() => "terms_with_choices",
@@ -126,6 +129,9 @@ pub struct Terms {
     /// Every new plan says so. A run that an older node began ends by the rules it began with.
     #[serde(default, skip_serializing_if = "is_false")]
     pub strict_values: bool,
+    /// Whether the idempotency keys of its calls are UUIDs.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub has_uuid_keys: bool,
     /// The steps that wait for an operator when their retries are used up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pausing_steps: Vec<Index>,

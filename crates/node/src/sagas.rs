@@ -119,7 +119,7 @@ impl Definitions {
         if steps.any(|options| options.limit.is_some()) {
             self.check_shares_obey_rules().await?;
         }
-        if definition.queue.is_some() {
+        if definition.queue.is_some() || definition.edition.is_some() {
             self.transactions.coordinator().api().check_may_queue()?;
         }
         let this = self.clone();

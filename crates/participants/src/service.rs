@@ -16,7 +16,7 @@ pub(crate) mod valid_json;
 pub use oauth2::OAuth2Settings;
 #[doc(hidden)]
 pub use request::item_id;
-pub use request::{check_call, check_rendered_call, idempotency_key};
+pub use request::{check_call, check_rendered_call, idempotency_key, uuid_key};
 #[doc(hidden)]
 pub use response::ServiceResponse;
 #[doc(hidden)]
@@ -88,6 +88,8 @@ pub struct ServiceCall {
     pub absent: Absent,
     /// An earlier try of the same call may have arrived, and was not answered for good.
     pub is_repeated: bool,
+    /// Its idempotency key is sent as a UUID.
+    pub has_uuid_key: bool,
 }
 
 /// What a service that may answer later must know to do so.

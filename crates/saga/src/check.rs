@@ -51,6 +51,9 @@ pub fn validate(definition: &Definition) -> Vec<SagaFinding> {
         }
         Err(faults) => errors.extend(faults.iter().map(misplaced)),
     }
+    if errors.is_empty() {
+        errors = crate::lint::intent::errors(definition);
+    }
     errors
 }
 
@@ -106,6 +109,7 @@ fn head(definition: &Definition) -> Vec<SagaFinding> {
             wrong("bad_template", format!("the lock {lock:?}: {why}"));
         }
     }
+    errors.extend(crate::edition::error(definition));
     errors.extend(definition.queue.as_ref().and_then(crate::queues::error));
     errors.extend(Schema::compile_new(definition).err());
     errors

@@ -13,6 +13,8 @@ mod defaults;
 pub mod definition;
 #[doc(hidden)]
 pub mod durations;
+#[doc(hidden)]
+pub mod edition;
 mod expression;
 mod fallbacks;
 mod fields;

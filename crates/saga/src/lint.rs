@@ -1,6 +1,6 @@
 //! Warnings about definitions that can run, but should be improved.
 
-mod intent;
+pub(crate) mod intent;
 mod lost;
 mod outages;
 mod services;

@@ -5,6 +5,7 @@ use handfast_wire::{
 };
 
 use crate::{
+    edition::Edition,
     finding,
     order::{Order, kind},
     quoted,
@@ -13,7 +14,11 @@ use crate::{
 /// The indexes of the steps that pause.
 pub fn pausing_steps(definition: &Definition) -> Vec<u8> {
     let branches = &definition.branches;
-    let asks = |branch: &Branch| asks_to_pause(branch, definition.defaults.as_ref());
+    let usual = Edition::of(definition).on_exhausted;
+    let asks = |branch: &Branch| {
+        let chosen = chosen(branch, definition.defaults.as_ref());
+        is_called_step(branch) && chosen.unwrap_or(usual) == OnExhausted::Pause
+    };
     if !branches.iter().any(asks) {
         return Vec::new();
     }
@@ -26,9 +31,13 @@ pub fn pausing_steps(definition: &Definition) -> Vec<u8> {
 
 /// Whether a branch is a step whose own or default `on_exhausted` is `pause`.
 pub(crate) fn asks_to_pause(branch: &Branch, defaults: Option<&Defaults>) -> bool {
-    let Some(defaults) = defaults.filter(|_| is_called_step(branch)) else { return false };
-    let own = defaults.steps.get(&branch.name).and_then(|options| options.on_exhausted);
-    own.or(defaults.on_exhausted) == Some(OnExhausted::Pause)
+    is_called_step(branch) && chosen(branch, defaults) == Some(OnExhausted::Pause)
+}
+
+/// The `on_exhausted` that the author has written for a branch, or for all.
+fn chosen(branch: &Branch, defaults: Option<&Defaults>) -> Option<OnExhausted> {
+    let own = defaults?.steps.get(&branch.name).and_then(|options| options.on_exhausted);
+    own.or(defaults?.on_exhausted)
 }
 
 /// A branch that is prepared when this step begins, and would stay so during a pause.

@@ -5,6 +5,7 @@ mod amounts;
 mod begin;
 mod bodies;
 mod check;
+mod edition;
 mod example;
 mod expression;
 mod fields;

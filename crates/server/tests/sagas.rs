@@ -1,5 +1,6 @@
 //! Sagas: kept durably, never changed, and run.
 
+mod editions;
 pub mod limits;
 mod marks;
 mod outages;

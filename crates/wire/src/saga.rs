@@ -24,6 +24,10 @@ pub struct Definition {
     pub name: String,
     /// The version, from 1. Other content needs another version.
     pub version: u32,
+    /// Chooses the safe defaults of a year; the only edition is 2027. Without one, the defaults
+    /// are those of the first release.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub edition: Option<u16>,
     /// What the saga does, for people.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
@@ -86,7 +90,8 @@ pub struct Defaults {
     /// For every `do`, `try` and `message` at a service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub responses: Option<Responses>,
-    /// What happens when a step has used up its retries; `abort` if absent.
+    /// What happens when a step has used up its retries. If absent, it is `pause` with an
+    /// `edition`, and `abort` without one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_exhausted: Option<OnExhausted>,
     /// When a committed run releases its `locks`; `at_end` if absent.

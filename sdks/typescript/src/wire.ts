@@ -1051,7 +1051,10 @@ export type Decision = {
 
 /** The defaults of a saga's branches. A branch overrides single fields and single rules. */
 export type Defaults = {
-  /** What happens when a step has used up its retries; `abort` if absent. */
+  /**
+   * What happens when a step has used up its retries. If absent, it is `pause` with an
+   * `edition`, and `abort` without one.
+   */
   on_exhausted?: OnExhausted;
   /** When a committed run releases its `locks`; `at_end` if absent. */
   release_locks?: ReleaseLocks;
@@ -2966,6 +2969,11 @@ export type SagaDefinition = {
   defaults?: Defaults;
   /** What the saga does, for people. */
   description?: string;
+  /**
+   * Chooses the safe defaults of a year; the only edition is 2027. Without one, the defaults
+   * are those of the first release.
+   */
+  edition?: number;
   /**
    * A JSON Schema for the input of a run (2020-12, unless `$schema` says otherwise). It must not
    * refer to anything outside of itself. If absent, any object is accepted.

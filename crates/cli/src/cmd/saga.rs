@@ -206,8 +206,16 @@ async fn lint(
     strict: bool,
     output: &Output,
 ) -> Result<Exit, Failure> {
-    let findings = match file::described(file)? {
+    let findings = match file::described::<Definition>(file)? {
         Ok(definition) => {
+            // It is no finding, so that `--strict` passes the definitions that it has passed.
+            if definition.edition.is_none() {
+                output.talk(&format!(
+                    "note: this saga has no edition, so it keeps the older defaults. Give a new \
+                     version `edition: {}`; see \"Editions\" in the manual.",
+                    handfast_saga::edition::NEWEST
+                ));
+            }
             [lint::findings(&definition, now_ms()), call_limits(hf, &definition).await].concat()
         }
         Err(error) => vec![unreadable(&error)],

@@ -472,6 +472,7 @@ impl Filling {
             within,
             absent,
             is_repeated,
+            has_uuid_key: self.plan.terms.has_uuid_keys,
         };
         self.item.into_iter().for_each(|item| call.set_item(item));
         call

@@ -10,6 +10,7 @@ use hyper::{
     header::{ACCEPT_ENCODING, AUTHORIZATION, HeaderName, HeaderValue},
 };
 use percent_encoding::percent_decode;
+use sha2::{Digest as _, Sha256};
 
 use super::{CallOptions, Service, ServiceCall, signature::digest};
 
@@ -62,7 +63,11 @@ impl Service {
         let verb = if options.is_poll { "poll" } else { call.verb.name() };
         // With a key, a service may repeat its first response for ever.
         if !options.is_poll {
-            headers.insert(KEY, value(idempotency_key(&branch, call.verb, call.call.key))?);
+            let key = idempotency_key(&branch, call.verb, call.call.key);
+            headers.insert(
+                KEY,
+                value(if call.has_uuid_key { uuid_key(&call.gid, &key) } else { key })?,
+            );
         }
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         headers.insert(TRANSACTION, value(call.gid)?);
@@ -121,6 +126,17 @@ pub fn idempotency_key(branch_id: &str, verb: Verb, edits: u32) -> String {
         0 => [branch_id, "/", verb.name()].concat(),
         edits => format!("{branch_id}/{}/{edits}", verb.name()),
     }
+}
+
+/// The UUID that is sent in place of an [`idempotency_key`]. The gid is part of it, because the ids
+/// of branches may come again after a loss of the log. It has version 4, the only one that some
+/// providers accept.
+pub fn uuid_key(gid: &str, key: &str) -> String {
+    let hash = Sha256::digest([gid, "/", key].concat());
+    let bits = u128::from_be_bytes(std::array::from_fn(|at| hash[at]));
+    let bits = bits & !(0xf << 76 | 0b11 << 62) | 4 << 76 | 0b10 << 62;
+    let hex = format!("{bits:032x}");
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
 /// Checks a call whose templates may, but need not, be filled in.

@@ -176,6 +176,7 @@ pub fn call(verb: Verb) -> ServiceCall {
         within: AMPLE,
         absent: Absent::Nonsense,
         is_repeated: false,
+        has_uuid_key: false,
     }
 }
 

@@ -38,6 +38,8 @@ pub(crate) enum Function {
     EqualTexts(bool),
     /// Whether the order of two values is this one, or whether it is not.
     Order(Ordering, bool),
+    /// As `Order`, between two results of `string`, which are texts whatever they look like.
+    OrderTexts(Ordering, bool),
     In,
     Size,
     Sum,
@@ -61,6 +63,8 @@ pub(crate) enum Function {
     Double,
     String,
     Json,
+    /// A text between single quotes, in which each such quote is doubled, as in OData and SQL.
+    SingleQuoted,
     /// It changes no value, but tells a template not to escape it.
     Raw,
     Timestamp,
@@ -70,7 +74,7 @@ pub(crate) enum Function {
 }
 
 /// The name of each, and the number of its arguments.
-const FUNCTIONS: [(&str, usize, Function); 33] = [
+const FUNCTIONS: [(&str, usize, Function); 34] = [
     (op::LOGICAL_NOT, 1, Function::Not),
     (op::NEGATE, 1, Function::Negate),
     (op::ADD, 2, Function::Add),
@@ -101,6 +105,7 @@ const FUNCTIONS: [(&str, usize, Function); 33] = [
     ("double", 1, Function::Double),
     ("string", 1, Function::String),
     ("json", 1, Function::Json),
+    ("singleQuoted", 1, Function::SingleQuoted),
     ("raw", 1, Function::Raw),
     ("timestamp", 1, Function::Timestamp),
     ("duration", 1, Function::Duration),
@@ -196,7 +201,7 @@ impl Function {
     pub(super) fn gives_bool(self) -> bool {
         use Function::{Contains, EndsWith, Equal, EqualTexts, In, Not, Order, StartsWith};
         matches!(self, Not | Equal(_) | EqualTexts(_) | Order(..) | In)
-            || matches!(self, Contains | StartsWith | EndsWith)
+            || matches!(self, Self::OrderTexts(..) | Contains | StartsWith | EndsWith)
     }
 
     pub(super) fn apply(self, args: &[Value], run: &mut Run<'_>) -> Result<Value, Stop> {
@@ -205,6 +210,9 @@ impl Function {
             (Self::Not, [Bool(truth)]) => Bool(!truth),
             (Self::Equal(wanted), [a, b]) => Bool(equal(a, b, run)? == wanted),
             (Self::Order(order, wanted), [a, b]) => Bool((compare(a, b, run)? == order) == wanted),
+            (Self::OrderTexts(order, wanted), [Text(a), Text(b)]) => {
+                Bool((compare_texts(a, b, run)? == order) == wanted)
+            }
             (Self::In, [a, List(items)]) => {
                 Bool(run.until(true, items.iter(), |run, item| equal(a, item, run))?)
             }
@@ -263,6 +271,14 @@ impl Function {
             (Self::Join, [List(items), Text(separator)]) => join(items, separator, run)?,
             (Self::UrlDecode, [Text(text)]) => url_decoded(text)?.as_str().into(),
             (Self::Json, [value]) => value.json_text(run)?,
+            (Self::SingleQuoted, [Text(text)]) => {
+                run.spend(text.len() / 16)?;
+                ["'", &text.replace('\'', "''"), "'"].concat().as_str().into()
+            }
+            (Self::SingleQuoted, [other]) => {
+                return Self::SingleQuoted
+                    .apply(&[Self::String.apply(std::slice::from_ref(other), run)?], run);
+            }
             (Self::Raw, [value]) => value.clone(),
             (Self::String, [text @ Text(_)]) => text.clone(),
             (Self::String, [Bool(truth)]) => truth.to_string().as_str().into(),
@@ -425,13 +441,17 @@ fn compare(a: &Value, b: &Value, run: &mut Run<'_>) -> Result<Ordering, Stop> {
         (Value::Text(a), Value::Text(b)) if is_number(a) && is_number(b) => Err(failed(
             "it orders two numbers that are texts; `double(…)` reads a number from a text",
         )),
-        (Value::Text(a), Value::Text(b)) if times::may_be_time(a) && times::may_be_time(b) => {
-            run.spend(TIME_STEPS)?;
-            times::compare_texts(a, b).unwrap_or_else(|| Ok(a.cmp(b))).map_err(failed)
-        }
-        (Value::Text(a), Value::Text(b)) => Ok(a.cmp(b)),
+        (Value::Text(a), Value::Text(b)) => compare_texts(a, b, run),
         _ => Err(unlike(a, b)),
     }
+}
+
+fn compare_texts(a: &str, b: &str, run: &mut Run<'_>) -> Result<Ordering, Stop> {
+    if times::may_be_time(a) && times::may_be_time(b) {
+        run.spend(TIME_STEPS)?;
+        return times::compare_texts(a, b).unwrap_or_else(|| Ok(a.cmp(b))).map_err(failed);
+    }
+    Ok(a.cmp(b))
 }
 
 fn sum(items: &[Value], run: &mut Run<'_>) -> Result<Value, Stop> {

@@ -6,6 +6,7 @@ use super::{
     tree::{Each, Node},
     value::Value,
 };
+use crate::frozen::null_fields::goes_by_name;
 
 impl Expression {
     /// Whether it compares the whole output of this branch with null.
@@ -15,6 +16,27 @@ impl Expression {
             sides.iter().any(|side| matches!(side, Node::Value(Value::Null)))
                 && sides.iter().any(|side| matches!(side, Node::Root(root) if root == branch))
         })
+    }
+
+    /// Whether its value is the result of a function that says how it is written.
+    pub(crate) fn states_its_form(&self) -> bool {
+        use Function::{Json, Raw, SingleQuoted};
+        matches!(self.root, Node::Call(Json | Raw | SingleQuoted, _))
+    }
+
+    /// The first field for which `has`, in a rule for responses, would judge null by its name.
+    pub(crate) fn field_judged_by_name(&self) -> Option<String> {
+        let found = std::cell::OnceCell::new();
+        any_part(&self.root, &|node| {
+            if let Node::Has(of, field) = node
+                && goes_by_name(&self.root, of, field)
+            {
+                let of = of.name().map_or_else(|| "…".into(), |name| name.join("."));
+                found.get_or_init(|| format!("{of}.{field}"));
+            }
+            found.get().is_some()
+        });
+        found.into_inner()
     }
 
     /// The first `+` or comparison between two named values that are both wanted, and their names.

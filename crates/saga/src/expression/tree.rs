@@ -95,6 +95,7 @@ impl Node {
             Self::Root(root) => root == GID,
             Self::Call(function, _) => {
                 matches!(function, AddTexts | Join | Json | LowerAscii | String | UpperAscii)
+                    || *function == Function::SingleQuoted
             }
             _ => false,
         }
@@ -377,6 +378,9 @@ impl<'a> Builder<'a> {
         let it = match it {
             Function::Add if args.iter().any(Node::is_meant_as_text) => Function::AddTexts,
             Function::Equal(wanted) if args.iter().all(is_string) => Function::EqualTexts(wanted),
+            Function::Order(order, wanted) if args.iter().all(is_string) => {
+                Function::OrderTexts(order, wanted)
+            }
             other => other,
         };
         let is_constant = args.iter().all(|arg| matches!(arg, Node::Value(_)));

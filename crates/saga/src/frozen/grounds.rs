@@ -134,8 +134,10 @@ impl Run<'_> {
                 (false, given) if is_empty(given) && !is_empty(&found) => ContentTest::Field,
                 (false, _) => ContentTest::Exclusion,
             },
-            Function::Order(..) if is_empty(&found) => ContentTest::Exclusion,
-            Function::Order(..) => ContentTest::Field,
+            Function::Order(..) | Function::OrderTexts(..) if is_empty(&found) => {
+                ContentTest::Exclusion
+            }
+            Function::Order(..) | Function::OrderTexts(..) => ContentTest::Field,
             _ if !truth => ContentTest::Exclusion,
             Function::In if matches!(found, Value::Object(_)) => ContentTest::Field,
             Function::In if !matches!(found, Value::List(_)) => match_of(field, &found),

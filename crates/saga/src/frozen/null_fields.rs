@@ -12,11 +12,22 @@ use crate::expression::{search::any_part, tree::Node, value::Value};
 /// If the rule also reads the field, `has` only guards that test, which judges null itself. But
 /// `body.error != ''` was not written with null in mind.
 pub(crate) fn counts_as_absent(rule: &Node, of: &Node, field: &str) -> bool {
-    let is_input = |it: &Node| matches!(it, Node::Root(root) if root == Name::INPUT);
-    let is_field = |it: &Node| matches!(it, Node::Value(Value::Text(key)) if **key == *field);
-    let is_read = any_part(rule, &|it| matches!(it, Node::At(_, key) if is_field(key)));
+    !is_input(of) && (!is_read(rule, field) || goes_by_name(rule, of, field))
+}
+
+/// Whether null counts as absent only because of the field's name.
+pub(crate) fn goes_by_name(rule: &Node, of: &Node, field: &str) -> bool {
     let is_error = field.to_ascii_lowercase().contains("error");
-    !any_part(of, &is_input) && (!is_read || is_error && !any_part(rule, &names_null))
+    is_error && !is_input(of) && is_read(rule, field) && !any_part(rule, &names_null)
+}
+
+fn is_input(of: &Node) -> bool {
+    any_part(of, &|it| matches!(it, Node::Root(root) if root == Name::INPUT))
+}
+
+fn is_read(rule: &Node, field: &str) -> bool {
+    let is_field = |it: &Node| matches!(it, Node::Value(Value::Text(key)) if **key == *field);
+    any_part(rule, &|it| matches!(it, Node::At(_, key) if is_field(key)))
 }
 
 fn names_null(node: &Node) -> bool {

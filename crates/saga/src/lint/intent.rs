@@ -1,20 +1,23 @@
-//! Warnings about forms whose meaning is open. Each names the form that states it.
+//! Finds forms whose meaning is open, and names the form that states it. They are warnings, or
+//! errors if the definition's edition needs explicit forms.
 
-use std::collections::BTreeMap;
+mod quotes;
+
+use std::sync::Arc;
 
 use handfast_schema::Types;
-use handfast_wire::{Branch, BranchKind, Definition, SagaFinding, template::Name};
+use handfast_wire::{Branch, BranchKind, Definition, FindingLevel, SagaFinding, template::Name};
 use serde_json::Value;
 
 use super::warning;
 use crate::{
     Expression, conditions,
+    edition::Edition,
     expression::functions::Function,
     fields::calls,
-    messages_of,
     order::kind,
     responses::{Form, Meaning, Rule, all_of, rules_of},
-    template::{self, BodyType, Placeholder, Segment},
+    template::{self, GID},
 };
 
 /// No service uses these statuses, so a rule that takes one of them takes a range.
@@ -22,35 +25,104 @@ const UNASSIGNED_STATUSES: [u16; 3] = [398, 478, 578];
 /// A string in one of these formats is never an amount.
 const TEXT_FORMATS: [&str; 6] = ["date", "date-time", "email", "time", "uri", "uuid"];
 
+/// Whether the findings are errors. They then include the forms that only may be guessed, because
+/// a type is not known before the run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Demand {
+    Warn,
+    Refuse,
+}
+
 pub(super) fn warnings(definition: &Definition) -> Vec<SagaFinding> {
+    findings(definition, Demand::Warn)
+}
+
+/// The errors of an otherwise valid definition, whose branches have their defaults.
+pub(crate) fn errors(definition: &Definition) -> Vec<SagaFinding> {
+    if !Edition::of(definition).needs_explicit_forms {
+        return Vec::new();
+    }
+    // The API's refusal and the workers show only the message of an error.
+    let error = |found: SagaFinding| SagaFinding {
+        level: FindingLevel::Error,
+        message: format!("{}; with an `edition`, {}", found.message, found.better),
+        better: String::new(),
+        ..found
+    };
+    findings(definition, Demand::Refuse).into_iter().map(error).collect()
+}
+
+fn findings(definition: &Definition, demand: Demand) -> Vec<SagaFinding> {
     let schema = definition.input.as_ref().unwrap_or(&Value::Bool(true));
     let types = Types::of(schema);
     let optional_steps = optional_steps_without_fields(definition);
+    let may_be_string = |name: &[String]| may_be_numeric_string(name, schema, &types, demand);
+    let is_refused = demand == Demand::Refuse;
     let of_branch = |branch| {
+        let between_quotes = quotes::value_between_quotes(branch);
         [
-            two_strings(branch, &|name| may_be_numeric_string(name, schema, &types)),
-            value_between_quotes(branch),
-            undo_without_done(branch),
+            two_strings(branch, &may_be_string, demand),
+            between_quotes.or_else(|| is_refused.then(|| quotes::value_in_syntax(branch))?),
+            undo_without_done(branch, demand),
             rule_without_status(branch),
+            is_refused.then(|| null_error(branch)).flatten(),
             null_test(branch, &optional_steps),
         ]
     };
     definition.branches.iter().flat_map(of_branch).flatten().collect()
 }
 
-fn may_be_numeric_string(name: &[String], schema: &Value, types: &Types) -> bool {
+fn may_be_numeric_string(name: &[String], schema: &Value, types: &Types, demand: Demand) -> bool {
+    if name[0] != Name::INPUT {
+        return demand == Demand::Refuse && !has_known_type(name);
+    }
     let step =
         |part: &String| part.parse::<u64>().map_or_else(|_| Value::from(&**part), Value::from);
     let path = Vec::from_iter(name[1..].iter().map(step));
     let field = name[1..].iter().fold(schema, |schema, part| &schema["properties"][part]);
-    name[0] == Name::INPUT
-        && types.allows(&path, "string")
-        && !types.allows(&path, "array")
+    types.allows(&path, "string")
+        && (demand == Demand::Refuse || !types.allows(&path, "array"))
         && !field["format"].as_str().is_some_and(|format| TEXT_FORMATS.contains(&format))
 }
 
-fn two_strings(branch: &Branch, is_string: &dyn Fn(&[String]) -> bool) -> Option<SagaFinding> {
-    template::expressions(branch).into_iter().find_map(|(field, expression)| {
+/// Whether the node itself gives a value: the gid, a status, an index, or a call such as `ran(x)`.
+fn has_known_type(name: &[String]) -> bool {
+    match name {
+        [root] => [GID, "status", "index"].contains(&root.as_str()) || root.contains('('),
+        [root, field] => root.contains('(') && field == "status",
+        _ => false,
+    }
+}
+
+/// The conditions among the rules for a branch's responses, each with the field that has it.
+fn conditions_of_responses(branch: &Branch) -> Vec<(String, Arc<Expression>)> {
+    let rules = all_of(branch).flat_map(|(field, responses)| {
+        rules_of(responses).into_iter().map(move |it| (field.clone(), it))
+    });
+    let conditions = rules.filter(|(_, rule)| matches!(rule.form(), Form::Condition));
+    conditions.filter_map(|(field, it)| Some((field, Expression::compile(it.text).ok()?))).collect()
+}
+
+fn null_error(branch: &Branch) -> Option<SagaFinding> {
+    conditions_of_responses(branch).into_iter().find_map(|(field, condition)| {
+        let name = condition.field_judged_by_name()?;
+        let message = format!("in `{field}`, a rule reads {name} without saying what null means");
+        let better = format!("add `{name} != null` or `{name} == null` after `has({name})`");
+        Some(warning("rule_without_null", Some(branch), message, better))
+    })
+}
+
+fn two_strings(
+    branch: &Branch,
+    is_string: &dyn Fn(&[String]) -> bool,
+    demand: Demand,
+) -> Option<SagaFinding> {
+    let in_templates = template::expressions(branch).into_iter();
+    let mut expressions = Vec::from_iter(in_templates.map(|(field, it)| (field.to_owned(), it)));
+    if demand == Demand::Refuse {
+        expressions.extend(conditions_of_responses(branch));
+    }
+    expressions.into_iter().find_map(|(field, expression)| {
         let (operator, [a, b]) = expression.operator_between(is_string)?;
         let (verb, other_form) = match operator {
             Function::Add => ("adds", format!("`string({a}) + string({b})` for text")),
@@ -58,71 +130,38 @@ fn two_strings(branch: &Branch, is_string: &dyn Fn(&[String]) -> bool) -> Option
             Function::Equal(false) => {
                 ("compares", format!("`string({a}) != string({b})` for text"))
             }
-            _ => ("orders", format!("`timestamp({a})` and `timestamp({b})` for times")),
+            _ => (
+                "orders",
+                format!(
+                    "`string({a})` and `string({b})` for text, `timestamp({a})` and \
+                     `timestamp({b})` for times"
+                ),
+            ),
         };
-        let message = format!(
-            "`{field}` {verb} the strings {a} and {b}, which can fail if both look like numbers"
-        );
+        let message = match demand {
+            Demand::Warn => format!(
+                "`{field}` {verb} the strings {a} and {b}, which can fail if both look like numbers"
+            ),
+            Demand::Refuse => {
+                format!("`{field}` {verb} {a} and {b}, which may be texts or amounts")
+            }
+        };
         let better = format!("write {other_form}, or `double({a})` and `double({b})` for amounts");
         Some(warning("ambiguous_strings", Some(branch), message, better))
     })
 }
 
-fn value_between_quotes(branch: &Branch) -> Option<SagaFinding> {
-    let of_calls = calls(branch).map(|(_, call)| (&call.headers, &call.body));
-    let of_messages = messages_of(branch).map(|(_, message)| (&message.headers, &message.data));
-    let mut exempt = Vec::new();
-    for (headers, body) in of_calls.chain(of_messages) {
-        // The quotes of an entity tag or a file name are HTTP's own.
-        exempt
-            .extend(headers.values().map(String::as_str).filter(|it| !it.starts_with(['{', '['])));
-        let text = body.as_ref().and_then(Value::as_str);
-        exempt.extend(text.filter(|text| has_declared_syntax(headers, text)));
-    }
-    template::texts(branch).into_iter().find_map(|(field, text)| {
-        let value = first_between_quotes(text).filter(|_| !exempt.contains(&text))?;
-        let message = format!(
-            "in `{field}`, {value} stands between quotes, and is escaped only if the text looks \
-             like JSON or a query"
-        );
-        let name = crate::quoted(value.0.trim_end_matches('?'));
-        let better = format!(
-            "write `{{{{json({name})}}}}` in place of the quoted string, or `{{{{raw({name})}}}}` \
-             to insert the text unchanged"
-        );
-        Some(warning("value_between_quotes", Some(branch), message, better))
-    })
-}
-
-fn has_declared_syntax(headers: &BTreeMap<String, String>, body: &str) -> bool {
-    let header = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("content-type"));
-    match header.map(|(_, content_type)| BodyType::of(content_type)) {
-        Some(BodyType::Plain | BodyType::Unknown | BodyType::Form) => false,
-        Some(_) => true,
-        // The resource may declare XML, for which neither cure is right.
-        None => body.trim_start().starts_with('<'),
-    }
-}
-
-fn first_between_quotes(text: &str) -> Option<Placeholder<'_>> {
-    let mut quotes = 0;
-    for segment in template::segments(text).ok()? {
-        match segment {
-            Segment::Text(text) => {
-                quotes += text.matches('"').count() - text.matches("\\\"").count();
-                quotes += text.matches("%22").count();
-            }
-            Segment::Value(value) if quotes % 2 == 1 && !value.is_raw() => return Some(value),
-            Segment::Value(_) => {}
-        }
-    }
-    None
-}
-
-fn undo_without_done(branch: &Branch) -> Option<SagaFinding> {
+fn undo_without_done(branch: &Branch, demand: Demand) -> Option<SagaFinding> {
     let act = branch.act.as_ref().or(branch.attempt.as_ref())?;
     let of_act = rules_of(act.responses.as_deref().or(branch.responses.as_ref())?);
-    let condition = of_act.into_iter().find(Rule::defines_success)?;
+    let refuses_a_2xx = |rule: &Rule<'_>| {
+        rule.meaning == Meaning::Refused
+            && matches!(rule.form(), Form::Condition)
+            && rule.may_match_2xx()
+    };
+    let judges_a_2xx =
+        |rule: &Rule<'_>| rule.defines_success() || demand == Demand::Refuse && refuses_a_2xx(rule);
+    let condition = of_act.into_iter().find(judges_a_2xx)?;
     let mut later = calls(branch).filter(|(field, _)| !matches!(*field, "do" | "try"));
     let (field, _) = later.find(|(_, call)| {
         let own = call.responses.as_deref().map(rules_of).unwrap_or_default();

@@ -1,9 +1,10 @@
 //! Warnings about what a run holds or loses while a step or a delivery keeps failing.
 
-use handfast_wire::{Branch, BranchKind, Defaults, Definition, SagaFinding};
+use handfast_wire::{Branch, BranchKind, Defaults, Definition, OnExhausted, SagaFinding};
 
 use super::warning;
 use crate::{
+    edition::Edition,
     order::{Order, kind},
     pauses::asks_to_pause,
     span,
@@ -16,9 +17,15 @@ const PAUSE_DEADLINE_MS_MIN: u64 = 24 * 3_600_000;
 /// the same in all runs.
 pub(super) fn of_pauses(definition: &Definition, deadline_ms: Option<u64>) -> Vec<SagaFinding> {
     let mut warnings = Vec::new();
-    if !definition.locks.is_empty() {
+    // Where pausing is the usual way, a deadline says how long the others may wait.
+    let is_usual = Edition::of(definition).on_exhausted == OnExhausted::Pause;
+    let is_bounded = is_usual && definition.deadline_ms.is_some();
+    if !definition.locks.is_empty() && !is_bounded {
         let message = "a paused run holds its `locks` until an operator acts";
-        let better = "say `on_exhausted: abort`, if other runs cannot wait so long";
+        let better = match is_usual {
+            true => "give the saga a `deadline`, or say `on_exhausted: abort`",
+            false => "say `on_exhausted: abort`, if other runs cannot wait so long",
+        };
         warnings.push(warning("pause_holds_locks", None, message, better));
     }
     if let Some(ms) = deadline_ms.filter(|ms| *ms < PAUSE_DEADLINE_MS_MIN) {

@@ -67,9 +67,10 @@ impl TryFrom<AnyDefinition> for SagaDefinition {
     type Error = &'static str;
 
     fn try_from(AnyDefinition(definition): AnyDefinition) -> Result<Self, Self::Error> {
-        match definition.queue {
-            Some(_) => Err("`SagaDefinition` has no field `queue`: use the type `Definition`"),
-            None => Ok(definition.into()),
+        match (&definition.queue, definition.edition) {
+            (Some(_), _) => Err("`SagaDefinition` has no field `queue`: use the type `Definition`"),
+            (_, Some(_)) => Err("`SagaDefinition` has no `edition`: use the type `Definition`"),
+            (None, None) => Ok(definition.into()),
         }
     }
 }
@@ -111,6 +112,7 @@ impl From<SagaDefinition> for Definition {
             branches,
             labels,
             queue: None,
+            edition: None,
         }
     }
 }
@@ -134,6 +136,7 @@ impl From<Definition> for SagaDefinition {
             branches,
             labels,
             queue: _,
+            edition: _,
         } = definition;
         let mut first = Self {
             name,

@@ -15,6 +15,8 @@ use crate::{
 pub(super) struct ReadDefinition {
     name: String,
     version: u32,
+    #[serde(default, deserialize_with = "not_null")]
+    edition: Option<u16>,
     #[serde(default)]
     description: String,
     #[serde(default, deserialize_with = "not_null")]
@@ -58,6 +60,7 @@ impl From<ReadDefinition> for Definition {
         Self {
             name: read.name,
             version: read.version,
+            edition: read.edition,
             description: read.description,
             input: read.input,
             labels: read.labels,

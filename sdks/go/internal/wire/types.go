@@ -614,6 +614,7 @@ type SagaDefinition struct {
 	DeadlineMs  int64             `json:"deadline_ms,omitzero"`
 	Defaults    *Defaults         `json:"defaults,omitzero"`
 	Description string            `json:"description,omitzero"`
+	Edition     int               `json:"edition,omitzero"`
 	Input       json.RawMessage   `json:"input,omitempty"`
 	Isolation   string            `json:"isolation,omitzero"`
 	Labels      map[string]string `json:"labels,omitempty"`
@@ -1103,6 +1104,7 @@ const (
 	FieldSagaDefinitionDeadlineMs  = "deadline_ms"
 	FieldSagaDefinitionDefaults    = "defaults"
 	FieldSagaDefinitionDescription = "description"
+	FieldSagaDefinitionEdition     = "edition"
 	FieldSagaDefinitionInput       = "input"
 	FieldSagaDefinitionIsolation   = "isolation"
 	FieldSagaDefinitionLabels      = "labels"

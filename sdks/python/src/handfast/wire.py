@@ -1426,6 +1426,7 @@ class SagaDefinition(_SagaDefinition, total=False):
     deadline_ms: int
     defaults: Defaults
     description: str
+    edition: int
     input: Any
     isolation: TransactionIsolation
     labels: dict[str, str]

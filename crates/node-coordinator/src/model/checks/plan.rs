@@ -352,6 +352,7 @@ impl Rules {
             serializable: request.isolation == Some(wire::TransactionIsolation::Serializable),
             ticket_hash: String::new(),
             strict_values: true,
+            has_uuid_keys: false,
             pausing_steps: Vec::new(),
             releases_locks_early: false,
             labels: Vec::new(),

@@ -10,7 +10,7 @@ use handfast_core::{
     work::{Statement, Work},
 };
 use handfast_node_base::template::{self, Strictness, TemplateError};
-use handfast_participants::service::{idempotency_key, item_id};
+use handfast_participants::service::{idempotency_key, item_id, uuid_key};
 use handfast_wire::{BranchState, BranchView, SentCall, TransactionView};
 
 use super::branch::{each_call, line, output, verb_word};
@@ -49,7 +49,11 @@ pub(crate) fn add_values(view: &mut TransactionView, known: &Known, live: &Live)
                 match sent {
                     Ok(call) => {
                         let id = item.map_or_else(|| id.clone(), |item| item_id(id, item));
-                        shown.sent = Some(sent_call(&id, verb, call));
+                        let mut sent = sent_call(&id, verb, call);
+                        if plan.terms.has_uuid_keys {
+                            sent.idempotency_key = uuid_key(&view.gid, &sent.idempotency_key);
+                        }
+                        shown.sent = Some(sent);
                     }
                     Err(why) => shown.missing = Some(why),
                 }

@@ -6,7 +6,10 @@
 use handfast_brokers::{Broker, Outgoing};
 use handfast_core::plan::Call;
 use handfast_node_base::template::broker_message::MessageForm;
-use handfast_participants::{LaterReply, ServiceCall, service::idempotency_key};
+use handfast_participants::{
+    LaterReply, ServiceCall,
+    service::{idempotency_key, uuid_key},
+};
 
 /// The header in which a call brings its order key. It is the key of a message without one.
 pub(crate) const ORDER_KEY: &str = "handfast-order-key";
@@ -38,7 +41,7 @@ pub(super) fn outgoing(
     broker: Option<&dyn Broker>,
 ) -> Outgoing {
     let branch = call.take_id();
-    let ServiceCall { gid, verb, attempt, call, trace, trace_state, .. } = call;
+    let ServiceCall { gid, verb, attempt, call, trace, trace_state, has_uuid_key, .. } = call;
     let Call { path: to, mut headers, body, key: edits, .. } = call;
     let mut key = headers.extract_if(.., |(name, _)| name == ORDER_KEY).next().map(|it| it.1);
     headers.retain(|(name, _)| name != "content-type");
@@ -58,7 +61,7 @@ pub(super) fn outgoing(
         add("handfast-reply-branch", later.branch);
         add("handfast-reply-within-ms", later.within_ms.to_string());
     }
-    add("idempotency-key", call_key);
+    add("idempotency-key", if has_uuid_key { uuid_key(&gid, &call_key) } else { call_key });
     add("handfast-transaction", gid);
     add("handfast-branch", branch);
     add("handfast-call", verb.name().into());
@@ -101,6 +104,7 @@ mod tests {
             within: Duration::ZERO,
             absent: Absent::Nonsense,
             is_repeated: false,
+            has_uuid_key: false,
         };
         let later = LaterReply { branch: name, within_ms: u64::MAX };
         assert!(outgoing(call.clone(), Some((later, &word)), None).size() <= size(&stored));

@@ -15,7 +15,7 @@ use handfast_node_coordinator::{
     next_try::{self, restart::restart_of},
     require_marks,
 };
-use handfast_saga::{pausing_steps, with_all_default_rules};
+use handfast_saga::{edition::Edition, pausing_steps, with_all_default_rules};
 use handfast_wire as wire;
 
 use super::{AbortedRun, StartAtHolder, StartOrigin};
@@ -122,6 +122,7 @@ impl StartAtHolder<'_> {
             terms.is_from_outbox = self.start.is_from_outbox;
             terms.parent = self.start.parent.as_deref().map(Box::from);
             terms.pausing_steps = pausing_steps(&saga.saga.definition);
+            terms.has_uuid_keys = Edition::of(&saga.saga.definition).has_uuid_keys;
             let release = defaults.as_ref().and_then(|defaults| defaults.release_locks);
             terms.releases_locks_early = release == Some(wire::ReleaseLocks::BeforeDeliveries);
         }

@@ -696,6 +696,7 @@ public interface Wire {
     String DEADLINE_MS = "deadline_ms";
     String DEFAULTS = "defaults";
     String DESCRIPTION = "description";
+    String EDITION = "edition";
     String INPUT = "input";
     String ISOLATION = "isolation";
     String LABELS = "labels";

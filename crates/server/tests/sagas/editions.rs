@@ -1,0 +1,79 @@
+//! Runs of a saga with an edition, and without.
+
+use serde_json::{Value as Json, json};
+
+use super::apply;
+use crate::{requests::World, service::Service, services::shows};
+
+fn order(version: u32, edition: Option<u16>) -> Json {
+    let mut saga = json!({ "name": "order", "version": version, "branches": [
+        { "name": "charge", "resource": "svc", "kind": "step",
+            "do": "POST /charge", "undo": "POST /refund" },
+        { "name": "ship", "resource": "svc", "kind": "step", "do": "POST /ship",
+            "retry": { "attempts": 2, "first": "1ms" } }] });
+    saga.as_object_mut().unwrap().extend(edition.map(|year| ("edition".into(), year.into())));
+    saga
+}
+
+fn is_uuid(key: &str) -> bool {
+    let groups: Vec<_> = key.split('-').collect();
+    groups.iter().map(|it| it.len()).eq([8, 4, 4, 4, 12])
+        && groups[2].starts_with('4')
+        && groups[3].starts_with(['8', '9', 'a', 'b'])
+}
+
+#[tokio::test]
+async fn a_run_pauses_and_has_uuid_keys_only_if_its_own_version_has_the_edition() {
+    let service = Service::start(|heard| match heard.call == "POST /ship" {
+        true => (500, json!("a bug")),
+        false => (200, Json::Null),
+    })
+    .await;
+    let world = World::new(&[("resources.svc.url", &service.url)]);
+    assert_eq!(apply(&world, &order(1, None)).await.status, 200);
+    assert_eq!(apply(&world, &order(1, Some(2027))).await.status, 409);
+    assert_eq!(apply(&world, &order(2, Some(2026))).await.status, 422);
+    assert_eq!(apply(&world, &order(2, Some(2027))).await.body["definition"]["edition"], 2027);
+    let keys = |gid: &str| {
+        Vec::from_iter(service.heard().into_iter().filter(|it| it.gid == gid).map(|it| it.key))
+    };
+
+    world.post("/v1/sagas/order:run", json!({ "gid": "old", "version": 1 })).await;
+    shows(&world, "old", |run| run["state"] == "aborted").await;
+    assert!(keys("old")[0].ends_with("/do") && !keys("old").iter().any(|key| is_uuid(key)));
+
+    world.post("/v1/sagas/order:run", json!({ "gid": "new" })).await;
+    let paused = shows(&world, "new", |run| run["stuck"] == true).await;
+    assert_eq!(paused["state"], "running");
+    let world = world.restart().await;
+    service.answer(|_| (200, Json::Null));
+    world.post("/v1/transactions/new:retry", json!({})).await;
+    shows(&world, "new", |run| run["state"] == "committed").await;
+    let keys = keys("new");
+    assert!(keys.iter().all(|key| is_uuid(key)), "{keys:?}");
+    assert!(keys[0] != keys[1] && keys[1..].iter().all(|key| *key == keys[1]), "{keys:?}");
+    let shown = world.get("/v1/transactions/new").await.body.to_string();
+    assert!(shown.contains(&keys[1]), "{shown}");
+}
+
+#[tokio::test]
+async fn explicit_forms_escape_a_quote_and_order_texts_that_look_like_amounts() {
+    let service = Service::start(|_| (200, Json::Null)).await;
+    let world = World::new(&[("resources.svc.url", &service.url)]);
+    let saga = |filter: &str| {
+        json!({ "name": "order", "version": 1, "edition": 2027, "branches": [
+            { "name": "find", "resource": "svc", "kind": "step",
+                "if": "string(input.a) < string(input.b)",
+                "do": format!("GET /people?$filter=name%20eq%20{filter}") }] })
+    };
+    let refused = apply(&world, &saga("'{{input.x}}'")).await;
+    assert_eq!(refused.status, 422);
+    assert!(refused.body.to_string().contains("singleQuoted(input.x)"), "{}", refused.body);
+    assert_eq!(apply(&world, &saga("{{singleQuoted(input.x)}}")).await.status, 200);
+    for (a, b) in [("SKU 100", "SKU 200"), ("9.50", "10")] {
+        let input = json!({ "a": a, "b": b, "x": "O'Neil" });
+        let run = world.post("/v1/sagas/order:run", json!({ "input": input })).await.body;
+        assert_eq!(run["outcome"], "committed", "{run}");
+    }
+    assert_eq!(service.calls(), ["do GET /people?$filter=name%20eq%20%27O%27%27Neil%27"]);
+}
