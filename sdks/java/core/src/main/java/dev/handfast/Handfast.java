@@ -1,6 +1,7 @@
 package dev.handfast;
 
 import dev.handfast.internal.Backoff;
+import dev.handfast.internal.Edition;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Parent;
@@ -48,6 +49,7 @@ public final class Handfast {
   final NodeCalls calls;
   final SessionLeases leases;
   final StartWarning startWarning = new StartWarning();
+  final Edition edition;
   final boolean startsWithoutNode;
   private final JsonCodec codec;
   private final BlockRunner runner;
@@ -65,7 +67,9 @@ public final class Handfast {
                 trace,
                 settings.failsFast));
     leases = new SessionLeases(calls.transport);
-    startsWithoutNode = settings.startsWithoutNode;
+    edition = settings.edition;
+    startsWithoutNode =
+        Objects.requireNonNullElse(settings.startsWithoutNode, edition.startsWithoutNode());
     codec = settings.codec;
     runner = settings.runner;
   }
@@ -387,11 +391,18 @@ public final class Handfast {
         };
     private HttpClient http;
     private Supplier<Map<String, String>> trace;
-    private boolean startsWithoutNode;
+    private Edition edition = Edition.NONE;
+    @Nullable Boolean startsWithoutNode;
     private boolean failsFast;
 
     private Builder(String urls) {
       this.urls = Objects.requireNonNull(urls, "the node's address is null");
+    }
+
+    /** Chooses the defaults of an edition, which is 2027. An option that you set still wins. */
+    public Builder edition(int year) {
+      this.edition = Edition.of(year);
+      return this;
     }
 
     /**
@@ -436,7 +447,7 @@ public final class Handfast {
 
     /**
      * Lets workers, consumers and the registration of sagas start while the node is down. They then
-     * connect in the background. The default is false: their start throws.
+     * connect in the background. Otherwise their start throws. An edition turns it on.
      */
     public Builder startWithoutNode(boolean isOn) {
       this.startsWithoutNode = isOn;

@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Edition;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
@@ -69,6 +70,18 @@ final class InternalAccess extends Internals {
   @Override
   public boolean startsWithoutNode(Handfast client) {
     return client.startsWithoutNode;
+  }
+
+  @Override
+  public void preferStartWithNode(Handfast.Builder builder) {
+    if (builder.startsWithoutNode == null) {
+      builder.startWithoutNode(false);
+    }
+  }
+
+  @Override
+  public Edition edition(Handfast client) {
+    return client.edition;
   }
 
   @Override

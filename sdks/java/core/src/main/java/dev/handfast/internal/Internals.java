@@ -96,6 +96,11 @@ public abstract class Internals {
 
   public abstract boolean startsWithoutNode(Handfast client);
 
+  /** Turns that off against the edition, unless the application has set it on the builder. */
+  public abstract void preferStartWithNode(Handfast.Builder builder);
+
+  public abstract Edition edition(Handfast client);
+
   public abstract WithCommit withCommit(Handfast client, OutboxConnection connection);
 
   public abstract JsonCodec codec(WithCommit withCommit);

@@ -77,7 +77,8 @@ final class Definition {
       }
       Object onExhausted =
           fields.getOrDefault(
-              Wire.Branch.ON_EXHAUSTED, saga.defaults.get(Wire.Defaults.ON_EXHAUSTED));
+              Wire.Branch.ON_EXHAUSTED,
+              saga.defaults.getOrDefault(Wire.Defaults.ON_EXHAUSTED, saga.edition.onExhausted()));
       if ("step".equals(fields.get(Wire.Branch.KIND)) && "pause".equals(onExhausted)) {
         pausingSteps.add(branch);
       }
@@ -184,6 +185,9 @@ final class Definition {
 
   /** The JSON that a step of the type {@code Void} responds with. */
   String outputForNothing(Output<?> step) {
+    if (!saga.edition.guessesOutputForNothing()) {
+      return "null";
+    }
     return outputsForNothing.computeIfAbsent(
         step, key -> Nothing.outputFor(branches.get(key), branches.values()));
   }

@@ -11,6 +11,7 @@ import dev.handfast.SagaRun;
 import dev.handfast.Template;
 import dev.handfast.Transaction;
 import dev.handfast.WithCommit;
+import dev.handfast.internal.Edition;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
@@ -53,6 +54,7 @@ public final class Saga<I> {
   final Map<String, Object> settings = new LinkedHashMap<>();
   final Map<String, Object> defaults = new LinkedHashMap<>();
   final Map<String, String> labels = new LinkedHashMap<>();
+  Edition edition = Edition.NONE;
   String prefix = DEFAULT_PREFIX;
   String resource;
 
@@ -164,6 +166,13 @@ public final class Saga<I> {
     }
     prefix = path;
     return this;
+  }
+
+  /** Chooses the defaults of an edition, which is 2027. A stored saga needs a new version. */
+  public Saga<I> edition(int year) {
+    checkNotServed();
+    edition = Edition.of(year);
+    return set(Wire.SagaDefinition.EDITION, (long) year);
   }
 
   public Saga<I> description(String text) {

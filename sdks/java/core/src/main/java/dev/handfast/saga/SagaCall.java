@@ -85,10 +85,16 @@ public final class SagaCall<I> {
 
   /**
    * The same in all attempts of a step and in its undo, and another for each run, step and item.
-   * Give it to a provider as an idempotency key or a reference.
+   * Give it to a provider as an idempotency key or a reference. If the saga has an edition, it is
+   * the {@link #uuidKey}. Otherwise its length varies with the gid and the number of runs.
    */
   public String key() {
-    return call.gid() + "/" + call.branch();
+    return function.saga.edition.hasUuidKeys() ? uuidKey() : call.gid() + "/" + call.branch();
+  }
+
+  /** The {@link #key} as a UUID of 36 characters, with or without an edition. */
+  public String uuidKey() {
+    return call.uuidKey();
   }
 
   /** The number of this attempt, from 1. It can repeat after a restart of the node. */

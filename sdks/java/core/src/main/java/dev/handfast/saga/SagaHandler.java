@@ -32,6 +32,7 @@ public final class SagaHandler implements Handler {
   private final Map<String, Definition> definitions;
 
   private final Handler checked;
+  private final EditionNotice editionNotice = new EditionNotice();
   private volatile CompletableFuture<List<UnservedRuns>> registration = new CompletableFuture<>();
 
   private SagaHandler(Service service, Collection<? extends Saga<?>> sagas) {
@@ -74,6 +75,7 @@ public final class SagaHandler implements Handler {
    *     with another definition
    */
   public List<UnservedRuns> register(Handfast client) {
+    editionNotice.log(client, definitions.values());
     CompletableFuture<List<UnservedRuns>> result = nextRegistration();
     Registration requests = new Registration(client, definitions);
     try {

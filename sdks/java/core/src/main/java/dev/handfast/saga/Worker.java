@@ -38,9 +38,11 @@ public final class Worker implements AutoCloseable {
 
   private final Handfast client;
   private final Map<String, Definition> definitions;
+  private final EditionNotice editionNotice = new EditionNotice();
   private int concurrency = DEFAULT_CONCURRENCY;
   private Duration grace;
   private Duration removeRowsAfter;
+  private boolean isRemovalExplicit;
   private InetSocketAddress healthAddress;
   // Null before a start, and after `close`.
   private WorkerLifetime lifetime;
@@ -59,6 +61,7 @@ public final class Worker implements AutoCloseable {
     }
     this.client = Objects.requireNonNull(client, "client");
     this.definitions = Definition.serveAll(sagas, client.codec());
+    this.removeRowsAfter = Internals.get().edition(client).removeBarrierRowsAfter();
   }
 
   /** Checks the declarations, which cannot change afterwards. It does not contact the node. */
@@ -92,7 +95,8 @@ public final class Worker implements AutoCloseable {
 
   /**
    * Sets how long after a run's end the barrier keeps its steps' rows, which hold their outputs. It
-   * must be at most half of the node's {@code retention_ms}. By default they stay.
+   * must be at most half of the node's {@code retention_ms}. The default is 3 days if the client
+   * has an edition. Without one, they stay.
    */
   public synchronized Worker removeBarrierRowsAfter(Duration time) {
     checkNotStarted();
@@ -100,6 +104,14 @@ public final class Worker implements AutoCloseable {
       throw new IllegalArgumentException("the time to keep the barrier's rows cannot be negative");
     }
     removeRowsAfter = time;
+    isRemovalExplicit = true;
+    return this;
+  }
+
+  /** Keeps the barrier's rows, also if the client has an edition. */
+  public synchronized Worker keepBarrierRows() {
+    checkNotStarted();
+    removeRowsAfter = null;
     return this;
   }
 
@@ -165,6 +177,7 @@ public final class Worker implements AutoCloseable {
   }
 
   private void begin(WorkerLifetime fresh, Runnable connectAndStart) {
+    editionNotice.log(client, definitions.values());
     try {
       if (healthAddress != null) {
         fresh.serveProbes(healthAddress);
@@ -172,7 +185,8 @@ public final class Worker implements AutoCloseable {
       installBarriers();
       connectAndStart.run();
       if (removeRowsAfter != null) {
-        new OldRows(client, definitions.values(), removeRowsAfter).removeUntil(fresh.ended);
+        new OldRows(client, definitions.values(), removeRowsAfter, isRemovalExplicit)
+            .removeUntil(fresh.ended);
       }
     } catch (RuntimeException | Error e) {
       fresh.end(e);

@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.UuidKey;
 import java.time.Duration;
 import java.util.Base64;
 import java.util.HashMap;
@@ -74,6 +75,11 @@ public final class ServiceCall {
   /** The same in all attempts. Pass it on to services that take an idempotency key. */
   public String key() {
     return header(KEY).replace("\"", "");
+  }
+
+  /** A UUID for the branch, which is the same in all attempts, and also in its undo. */
+  public String uuidKey() {
+    return UuidKey.of(gid() + "/" + branch());
   }
 
   /** How long the run may wait before the branch gets its next call, if that is long. */

@@ -181,10 +181,18 @@ public final class HandfastAutoConfiguration {
   static Handfast handfast(
       Handfast.Builder builder,
       HandfastProperties properties,
+      Environment environment,
       ObjectProvider<HandfastTransactionManager> managers) {
+    if (properties.edition() != null) {
+      builder.edition(properties.edition());
+    }
     // The application's own builder may have turned these on.
     if (properties.startWithoutNode()) {
       builder.startWithoutNode(true);
+    } else if (Binder.get(environment)
+        .bind("handfast.start-without-node", Boolean.class)
+        .isBound()) {
+      Internals.get().preferStartWithNode(builder);
     }
     if (properties.failFast()) {
       builder.failFast(true);
@@ -271,6 +279,9 @@ public final class HandfastAutoConfiguration {
     }
     if (properties.worker().removeBarrierRowsAfter() != null) {
       worker.removeBarrierRowsAfter(properties.worker().removeBarrierRowsAfter());
+    }
+    if (properties.worker().keepBarrierRows()) {
+      worker.keepBarrierRows();
     }
     return properties.worker().grace() == null ? worker : worker.grace(properties.worker().grace());
   }

@@ -1,5 +1,6 @@
 package dev.handfast.spring;
 
+import dev.handfast.internal.Edition;
 import java.net.URI;
 import java.time.Duration;
 import java.util.List;
@@ -35,8 +36,10 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param idempotency the filter for the header Idempotency-Key
  * @param transactionManager whether the starter replaces Spring's transaction manager and wraps the
  *     DataSource beans; an application that uses only the outbox table turns this off
- * @param startWithoutNode whether the application starts while the node is down
+ * @param startWithoutNode whether the application starts while the node is down; true by default
+ *     with an edition
  * @param failFast whether calls fail at once while the node is known to be down
+ * @param edition the edition whose defaults the client has, which is 2027; each saga names its own
  */
 @NullMarked
 @ConfigurationProperties(prefix = "handfast", ignoreUnknownFields = false)
@@ -58,20 +61,64 @@ public record HandfastProperties(
     @DefaultValue Idempotency idempotency,
     @DefaultValue("true") boolean transactionManager,
     @DefaultValue("false") boolean startWithoutNode,
-    @DefaultValue("false") boolean failFast) {
+    @DefaultValue("false") boolean failFast,
+    @Nullable Integer edition) {
 
   private static final Pattern PLACEHOLDER = Pattern.compile("^\\$\\{.*}$|\\$\\{[\\w.-]+}");
 
-  /** Takes all properties, and refuses a secret or path with an unresolved placeholder. */
+  /** Takes all properties, and refuses an unresolved placeholder or an unknown edition. */
   @ConstructorBinding
   public HandfastProperties {
     // A token is no key here: a node refuses a wrong one, and a node without tokens needs none.
     requireResolved("token-file", tokenFile);
     requireResolved("signing-secret", signingSecret);
     requireResolved("old-signing-secret", oldSigningSecret);
+    Edition.of(edition);
   }
 
-  /** Leaves {@code transactionManager} on, and the client's two options off. */
+  /** Leaves {@code edition} unset. */
+  public HandfastProperties(
+      boolean enabled,
+      @Nullable String url,
+      @Nullable String token,
+      @Nullable String tokenFile,
+      Map<String, String> resources,
+      List<String> ignoredDataSources,
+      Join join,
+      @Nullable String signingSecret,
+      @Nullable String oldSigningSecret,
+      List<String> installTables,
+      List<String> localFirst,
+      String rootPath,
+      Worker worker,
+      @Nullable List<String> tenantVariables,
+      Idempotency idempotency,
+      boolean transactionManager,
+      boolean startWithoutNode,
+      boolean failFast) {
+    this(
+        enabled,
+        url,
+        token,
+        tokenFile,
+        resources,
+        ignoredDataSources,
+        join,
+        signingSecret,
+        oldSigningSecret,
+        installTables,
+        localFirst,
+        rootPath,
+        worker,
+        tenantVariables,
+        idempotency,
+        transactionManager,
+        startWithoutNode,
+        failFast,
+        null);
+  }
+
+  /** Also leaves {@code transactionManager} on, and the client's two options off. */
   public HandfastProperties(
       boolean enabled,
       @Nullable String url,
@@ -267,18 +314,30 @@ public record HandfastProperties(
    * @param concurrency how many functions run at once
    * @param grace how long a shutdown waits before it interrupts the functions; no limit by default
    * @param healthAddress the HOST:PORT at which it serves /livez and /readyz; none by default
-   * @param removeBarrierRowsAfter how long after a run's end the barrier keeps its steps' rows; for
-   *     ever by default
+   * @param removeBarrierRowsAfter how long after a run's end the barrier keeps its steps' rows; 3
+   *     days by default with an edition, and otherwise for ever
+   * @param keepBarrierRows whether those rows stay, whatever the edition or that time say
    */
   public record Worker(
       @DefaultValue("true") boolean enabled,
       @DefaultValue("64") int concurrency,
       @Nullable Duration grace,
       @Nullable String healthAddress,
-      @Nullable Duration removeBarrierRowsAfter) {
+      @Nullable Duration removeBarrierRowsAfter,
+      @DefaultValue("false") boolean keepBarrierRows) {
     /** Takes all properties. */
     @ConstructorBinding
     public Worker {}
+
+    /** Leaves {@code keepBarrierRows} off. */
+    public Worker(
+        boolean enabled,
+        int concurrency,
+        @Nullable Duration grace,
+        @Nullable String healthAddress,
+        @Nullable Duration removeBarrierRowsAfter) {
+      this(enabled, concurrency, grace, healthAddress, removeBarrierRowsAfter, false);
+    }
 
     /** Leaves {@code removeBarrierRowsAfter} unset. */
     public Worker(

@@ -1,5 +1,6 @@
 package dev.handfast.spring;
 
+import dev.handfast.internal.Edition;
 import dev.handfast.internal.frozen.TenantNames;
 import java.util.Collection;
 import java.util.List;
@@ -21,9 +22,11 @@ final class TenantVariables {
   /** It is null if the application has not set the property. */
   private final List<String> declared;
 
+  private final boolean guessesByName;
   private final Set<Class<?>> warnedWrappers = ConcurrentHashMap.newKeySet();
 
-  TenantVariables(List<String> names) {
+  TenantVariables(List<String> names, Edition edition) {
+    guessesByName = edition.guessesTenantVariables();
     declared = names == null ? null : names.stream().map(TenantVariables::plainName).toList();
   }
 
@@ -35,7 +38,10 @@ final class TenantVariables {
     if (BUILT_IN.matcher(name).lookingAt()) {
       return true;
     }
-    return declared == null ? TenantNames.suggestsTenant(name) : declared.contains(plainName(name));
+    if (declared != null) {
+      return declared.contains(plainName(name));
+    }
+    return guessesByName ? TenantNames.suggestsTenant(name) : !name.isEmpty();
   }
 
   /** Warns if the property is missing, or may be misspelled since it has none of the variables. */

@@ -2,6 +2,7 @@ package dev.handfast.test;
 
 import dev.handfast.Handfast;
 import dev.handfast.internal.Backoff;
+import dev.handfast.internal.Edition;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
@@ -57,6 +58,7 @@ public final class HandfastNode
   private final Map<String, String> env;
   private final String token;
   private final String binary;
+  private final Integer edition;
   private final Deque<String> log = new ArrayDeque<>();
 
   private final List<Worker> workers = new ArrayList<>();
@@ -76,6 +78,7 @@ public final class HandfastNode
     env = Map.copyOf(builder.env);
     token = builder.token;
     binary = builder.binary;
+    edition = builder.edition;
   }
 
   /** Begins the settings of a node. */
@@ -92,8 +95,7 @@ public final class HandfastNode
     String address = process.awaitUrl(WITHIN);
     if (address != null) {
       url = address;
-      client =
-          Objects.requireNonNullElseGet(client, () -> Handfast.builder(url).token(token).build());
+      client = Objects.requireNonNullElseGet(client, this::newClient);
     }
     if (address == null
         || !send(NodeRequest.of("GET", "/readyz", null).timeout(WITHIN)).isSuccess()) {
@@ -101,6 +103,11 @@ public final class HandfastNode
       throw new IllegalStateException("the node did not start:\n" + log());
     }
     return this;
+  }
+
+  private Handfast newClient() {
+    Handfast.Builder builder = Handfast.builder(url).token(token);
+    return (edition == null ? builder : builder.edition(edition)).build();
   }
 
   /** The address, which stays the same after a restart. The first call starts the node. */
@@ -296,6 +303,8 @@ public final class HandfastNode
     private String token = "";
     private String binary = System.getenv().getOrDefault("HANDFAST_BINARY", "handfast");
 
+    private Integer edition;
+
     private Builder() {}
 
     /** Adds a resource, with an address such as {@code service+http://127.0.0.1:8001}. */
@@ -318,6 +327,14 @@ public final class HandfastNode
     /** Adds a variable, for settings such as {@code signing_secret_env}. */
     public Builder env(String name, String value) {
       env.put(name, value);
+      return this;
+    }
+
+    /** The edition of the node's {@link HandfastNode#client}, and so of its workers. */
+    public Builder edition(int year) {
+      // An unknown year throws here, before a node runs.
+      Edition.of(year);
+      this.edition = year;
       return this;
     }
 

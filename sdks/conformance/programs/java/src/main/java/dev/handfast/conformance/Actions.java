@@ -29,11 +29,17 @@ final class Actions {
   final Map<String, Connection> sessions = new HashMap<>();
 
   private final Transaction tx;
+  private final Branches reader;
   private final List<String> raised = new ArrayList<>();
   private final List<Integer> statuses = new ArrayList<>();
   private final List<Object> responses = new ArrayList<>();
 
   Actions(Transaction tx) {
+    this(tx, new Branches(true));
+  }
+
+  Actions(Transaction tx, Branches reader) {
+    this.reader = reader;
     this.tx = tx;
   }
 
@@ -109,7 +115,7 @@ final class Actions {
     tx.deliver(
         action.text("id"),
         action.text("resource"),
-        Message.of(action.text("type")).data(action.get("data")));
+        Message.of(action.text("type")).data(reader.withTemplates(action.get("data"))));
   }
 
   private void call(JsonObject action) {

@@ -147,7 +147,7 @@ record Branches(boolean isLiteral) {
   }
 
   /** Marks the strings that the API would read as templates. */
-  private Object withTemplates(Object value) {
+  Object withTemplates(Object value) {
     if (value instanceof String text && !isLiteral && text.contains("{{")) {
       return Template.of(text);
     } else if (value instanceof List<?> items) {

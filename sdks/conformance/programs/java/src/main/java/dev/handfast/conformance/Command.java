@@ -13,6 +13,7 @@ import javax.sql.DataSource;
 
 /** One line of the input. */
 record Command(JsonObject fields) {
+  private static final String EDITION = System.getenv("HANDFAST_TEST_EDITION");
   private static final List<String> CLIENT_OPTIONS =
       List.of(
           "token", "token_file", "timeout_ms", "traceparent", "start_without_node", "fail_fast");
@@ -31,7 +32,12 @@ record Command(JsonObject fields) {
     if (fields.get("token_file") instanceof String file) {
       builder.tokenFile(Path.of(file));
     }
-    builder.startWithoutNode(fields.flag("start_without_node"));
+    if (EDITION != null) {
+      builder.edition(Integer.parseInt(EDITION));
+    }
+    if (fields.get("start_without_node") instanceof Boolean isOn) {
+      builder.startWithoutNode(isOn);
+    }
     builder.failFast(fields.flag("fail_fast"));
     builder.trace(() -> Map.of("traceparent", fields.text("traceparent")));
     return fields.get("timeout_ms") == null ? builder : builder.timeout(duration("timeout_ms"));
@@ -42,9 +48,14 @@ record Command(JsonObject fields) {
     return fields.get("gid") instanceof String gid ? Request.of(gid) : Request.create();
   }
 
+  Branches reader() {
+    // Java's strings are always literal, so the program stands in for the other SDKs' option.
+    boolean isLiteral = fields.get("literal") instanceof Boolean isOn ? isOn : EDITION != null;
+    return new Branches(isLiteral);
+  }
+
   Branch[] branches() {
-    Branches reader = new Branches(fields.flag("literal"));
-    return fields.objects("branches").stream().map(reader::branch).toArray(Branch[]::new);
+    return fields.objects("branches").stream().map(reader()::branch).toArray(Branch[]::new);
   }
 
   Duration duration(String key) {

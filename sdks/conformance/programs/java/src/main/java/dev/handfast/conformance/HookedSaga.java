@@ -65,9 +65,11 @@ final class HookedSaga {
   static <I> Saga<I> begin(Command command, JsonObject fields, Class<I> input) {
     String name = fields.text("name");
     int version = (int) fields.number("version");
-    return fields.flag("in_workers")
-        ? Saga.of(name, version, input)
-        : Saga.of(name, version, "service", input).prefix(command.fields().text("prefix"));
+    Saga<I> saga =
+        fields.flag("in_workers")
+            ? Saga.of(name, version, input)
+            : Saga.of(name, version, "service", input).prefix(command.fields().text("prefix"));
+    return fields.get("edition") instanceof Long year ? saga.edition(year.intValue()) : saga;
   }
 
   static Saga<Order> declare(Command command, JsonObject fields) {
@@ -176,7 +178,7 @@ final class HookedSaga {
       Order order = call.input();
       Map<String, Object> given = new HashMap<>(Map.of("call", kind, "outputs", needed));
       given.putAll(Map.of("version", saga.version(), "step", fields.text("name")));
-      given.putAll(Map.of("gid", call.gid(), "key", call.key()));
+      given.putAll(Map.of("gid", call.gid(), "key", call.key(), "uuid_key", call.uuidKey()));
       given.put(
           "input",
           Map.of(

@@ -51,7 +51,7 @@ final class SessionCommand {
   }
 
   private void block(Transaction tx) throws SQLException {
-    actions = new Actions(tx);
+    actions = new Actions(tx, command.reader());
     runs++;
     command.stop("opened");
     actions.join(fields, command::stop);

@@ -220,6 +220,16 @@ class SchemaWrapperTest extends ShopTestBase {
   }
 
   @Test
+  void withAnEditionEachUndeclaredVariableIsAKey() {
+    properties.put("handfast.edition", "2027");
+    start("plain");
+    usesSql = true;
+    variable = "app.shop_id";
+    assertSays(
+        "before the method", assertThrows(RuntimeException.class, () -> withLateKey(this::byJdbc)));
+  }
+
+  @Test
   void anEmptyPropertyDeclaresThatNoVariableIsAKey() throws Exception {
     properties.put("handfast.tenant-variables", "");
     start("plain");

@@ -1,11 +1,15 @@
 package dev.handfast.spring.worker;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import dev.handfast.AbortedException;
+import dev.handfast.Handfast;
+import dev.handfast.internal.Internals;
 import dev.handfast.saga.Run;
 import dev.handfast.saga.Saga;
+import dev.handfast.saga.Worker;
 import dev.handfast.service.CallHook;
 import dev.handfast.service.Refused;
 import dev.handfast.test.HandfastNode;
@@ -67,7 +71,7 @@ class WorkerApplicationTest {
 
     @Bean
     Saga<Letter> welcome(Mailer mailer) {
-      Saga<Letter> saga = Saga.of("welcome", 1, Letter.class);
+      Saga<Letter> saga = Saga.of("welcome", 1, Letter.class).edition(2027);
       saga.external("send", String.class, call -> mailer.send(call.input(), call.key()));
       return saga;
     }
@@ -117,6 +121,18 @@ class WorkerApplicationTest {
     }
     assertEquals(List.of("undone", "told"), mailer.after);
     assertEquals(List.of("do send", "undo send", "do tell"), mailer.hooked);
+  }
+
+  @Test
+  void theEditionStartsWithoutTheNodeUnlessThePropertyIsOff() {
+    node.kill();
+    try (var context = application.build().run()) {
+      assertFalse(context.getBean(Worker.class).ended().isDone());
+    }
+    node.start();
+    try (var context = application.build().run("--handfast.start-without-node=false")) {
+      assertFalse(Internals.get().startsWithoutNode(context.getBean(Handfast.class)));
+    }
   }
 
   @Test

@@ -99,7 +99,8 @@ class SagaManualTest {
     database.execute("INSERT INTO account VALUES ('erin', 100)");
 
     Database ledger = Database.of(pool); // a DataSource
-    Saga<Order> order = Saga.of("order", 1, "shop", Order.class).deadline(Duration.ofDays(4));
+    Saga<Order> order = Saga.of("order", 1, "shop", Order.class);
+    order.edition(2027).deadline(Duration.ofDays(4));
 
     var discount =
         order.transaction(
@@ -149,7 +150,8 @@ class SagaManualTest {
 
   @Test
   void aCartFallsBackToABill() throws Exception {
-    Saga<Cart> cart = Saga.of("cart", 1, "shop", Cart.class).deadline(Duration.ofHours(1));
+    Saga<Cart> cart = Saga.of("cart", 1, "shop", Cart.class);
+    cart.edition(2027).deadline(Duration.ofHours(1));
     var prices =
         cart.transaction(
                 "prices", BigDecimal.class, ledger, (db, call) -> call.item(Line.class).price())

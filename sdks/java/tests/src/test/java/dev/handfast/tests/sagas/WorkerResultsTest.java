@@ -8,7 +8,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import dev.handfast.AbortedException;
 import dev.handfast.Branch;
 import dev.handfast.Handfast;
-import dev.handfast.OnExhausted;
 import dev.handfast.ProblemException;
 import dev.handfast.Retry;
 import dev.handfast.SagaRun;
@@ -73,8 +72,7 @@ class WorkerResultsTest extends WorkerTestBase {
 
   @Test
   void theManualsProgramReturnsOrRefusesAndIsUndone() {
-    Saga<Payment> order = Saga.of("order", 1, Payment.class); // no resource
-    order.onExhausted(OnExhausted.PAUSE);
+    Saga<Payment> order = Saga.of("order", 1, Payment.class).edition(2027); // no resource
     var charge =
         order
             .external("charge", String.class, call -> provider.charge(call.input(), call.key()))
