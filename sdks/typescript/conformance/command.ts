@@ -3,7 +3,14 @@
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 
-import { type Connection, Handfast, type Pool, stringifyJson, type wire } from "handfast";
+import {
+  type Connection,
+  type Edition,
+  Handfast,
+  type Pool,
+  stringifyJson,
+  type wire,
+} from "handfast";
 import type mysql from "mysql2/promise";
 import type pg from "pg";
 
@@ -42,6 +49,7 @@ export interface CodeSaga {
   in_workers?: boolean;
   input?: Record<string, unknown>;
   branches: (wire.Branch & { function?: string; on_exhausted?: wire.OnExhausted })[];
+  edition?: Edition;
   on_exhausted?: wire.OnExhausted;
   queue?: { key?: string; concurrency?: number };
 }
@@ -122,6 +130,10 @@ export interface Command {
   until_ms?: number;
 }
 
+/** The edition of all clients and handlers. */
+export const edition = (Number(process.env.HANDFAST_TEST_EDITION) || undefined) as
+  Edition | undefined;
+
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 const pools = new Map<string, Pool>();
 const sharedClients = new Map<string, Handfast>();
@@ -157,6 +169,7 @@ function newClient(command: Command): Handfast {
   const { HANDFAST_URL = "", HANDFAST_TOKEN } = process.env;
   return new Handfast(HANDFAST_URL, {
     ...(token_file ? { tokenFile: token_file } : { token: token ?? HANDFAST_TOKEN }),
+    edition,
     literalStrings: literal,
     timeoutMs: timeout_ms,
     startWithoutNode: command.start_without_node,

@@ -14,6 +14,7 @@ import {
   RetryLater,
   type RunHandle,
   type SagaCall,
+  type WithUuidKey,
   type Worker,
   barrier,
   localTransaction,
@@ -29,6 +30,7 @@ import { z } from "zod";
 import {
   type CodeSaga,
   type Command,
+  edition,
   endSession,
   failure,
   poolOf,
@@ -69,8 +71,12 @@ interface Instruction {
 
 /** The function that asks the scenario what to do. */
 function hooked(hf: Handfast, hook: string, about: object) {
-  return async ({ db, ...given }: SagaCall & { db?: Connection }): Promise<unknown> => {
-    const body = stringifyJson({ ...about, ...given });
+  return async ({
+    db,
+    uuidKey,
+    ...given
+  }: SagaCall & WithUuidKey & { db?: Connection }): Promise<unknown> => {
+    const body = stringifyJson({ ...about, ...given, uuid_key: uuidKey });
     const response = await fetch(hook, { method: "POST", body });
     const told = parseJson(await response.text()) as Instruction;
     if (db) await runAll(db, told.sql ?? [], told.swallow);
@@ -91,7 +97,7 @@ function hooked(hf: Handfast, hook: string, about: object) {
 function declare(hf: Handfast, command: Command) {
   const { database, secret = false, prefix: sagaPrefix, hook } = command;
   const pool: Pool = database ? poolOf(database) : new pg.Pool();
-  const step = steps({ pool, secret, sagaPrefix, onError: () => undefined });
+  const step = steps({ edition, pool, secret, sagaPrefix, onError: () => undefined });
   const one = ({
     name,
     branches,

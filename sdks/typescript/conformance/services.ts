@@ -17,7 +17,7 @@ import {
 import { idempotency, joining, steps } from "handfast/express";
 
 import { Actions } from "./actions.js";
-import { type Action, type Command, failure, poolOf, runAll, stop } from "./command.js";
+import { type Action, type Command, edition, failure, poolOf, runAll, stop } from "./command.js";
 
 export async function append(hf: Handfast, { stream, events }: Command): Promise<object> {
   await hf.events.append(events.map((event) => ({ ...event, stream })));
@@ -112,7 +112,7 @@ export async function serve(hf: Handfast, { database, secret }: Command): Promis
   const { default: express } = await import("express");
   const pool = poolOf(database);
   await barrier.createTable(pool);
-  const all = steps({ pool, secret });
+  const all = steps({ edition, pool, secret });
   const step = all.handler<Body>(({ db, body }) => work(db, body));
   const app = express().post(["/do", "/undo"], step).get("/ask", all.ask);
   const jobs = new Map<string, { call: ServiceCall; body: Body }>();

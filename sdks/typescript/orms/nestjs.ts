@@ -40,7 +40,7 @@ export class ParcelsController {
 
   constructor(dataSource: DataSource) {
     const { master: pool } = dataSource.driver as unknown as { master: Pool };
-    const step = steps({ pool, joinPool: true, secret: process.env.SIGNING_SECRET ?? "" });
+    const step = steps({ edition: 2027, pool, secret: process.env.SIGNING_SECRET ?? "" });
     this.handler = step.handler<{ id: number }>(({ body }) =>
       dataSource.getRepository("parcel").save({ item: body.id }),
     );
@@ -63,7 +63,7 @@ export class RetryFilter extends BaseExceptionFilter {
 @Module({
   controllers: [OrdersController, ParcelsController],
   providers: [
-    { provide: Handfast, useFactory: () => new Handfast(undefined, { literalStrings: true }) },
+    { provide: Handfast, useFactory: () => new Handfast(undefined, { edition: 2027 }) },
     { provide: APP_FILTER, useClass: RetryFilter },
   ],
 })

@@ -1,5 +1,7 @@
 /** The headers of Handfast's calls to a service. */
 
+import { createHash } from "node:crypto";
+
 import type { Trace } from "./link/transport.js";
 
 const KINDS = ["do", "undo", "try", "confirm", "cancel", "ask"] as const;
@@ -24,6 +26,25 @@ export interface ServiceCall extends Readonly<Trace> {
   readonly key: string;
   /** How long the run may wait before the branch gets its next call, if that is long. */
   readonly keepMs?: number;
+}
+
+/** A step's key in a form that every provider takes. */
+export interface WithUuidKey {
+  /** A UUID that is the same in all attempts of a step and in its undo, with or without edition. */
+  readonly uuidKey: string;
+}
+
+/** The key of a step in a saga without an edition. */
+export function textKeyOf({ gid, branch }: Pick<ServiceCall, "gid" | "branch">): string {
+  return `${gid}/${branch}`;
+}
+
+/** The start of the text key's SHA-256, marked as a UUID of version 4, as in all SDKs. */
+export function uuidKeyOf(call: Pick<ServiceCall, "gid" | "branch">): string {
+  const bytes = createHash("sha256").update(textKeyOf(call)).digest();
+  bytes.writeUInt8((bytes.readUInt8(6) & 0x0f) | 0x40, 6);
+  bytes.writeUInt8((bytes.readUInt8(8) & 0x3f) | 0x80, 8);
+  return bytes.toString("hex", 0, 16).replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }
 
 /** A header is missing or wrong, so the request is not a call of Handfast. */
@@ -65,7 +86,7 @@ export function readKey(headers: Headers, name = "idempotency-key"): string {
 }
 
 /** Reads the call from the headers of a request. Throws {@link BadCall} if they are no call. */
-export function readCall(headers: Headers): ServiceCall {
+export function readCall(headers: Headers): ServiceCall & WithUuidKey {
   const gid = checkName("handfast-transaction", header(headers, "handfast-transaction"));
   const kind = KINDS.find((known) => known === header(headers, "handfast-call"));
   if (!kind) throw new BadCall("`handfast-call` must be do, undo, try, confirm, cancel or ask");
@@ -78,7 +99,7 @@ export function readCall(headers: Headers): ServiceCall {
   }
   const trace = readTrace((name) => headers.get(name));
   const call = { gid, branch, kind, attempt, key: readKey(headers), ...trace };
-  return withKeepMs(call, headers.get("handfast-keep-ms"));
+  return { ...withKeepMs(call, headers.get("handfast-keep-ms")), uuidKey: uuidKeyOf(call) };
 }
 
 /** The call with the value of its header `Handfast-Keep-Ms`. */

@@ -207,7 +207,7 @@ export class Handfast {
   /** Stores a saga's definition. Storing the same one again changes nothing. */
   async defineSaga(
     given: Templated<wire.SagaDefinition>,
-    { reason, literalStrings = this.transport.strings.isLiteral }: DefinitionOptions = {},
+    { reason, literalStrings = this.transport.hasLiteralDefinitions }: DefinitionOptions = {},
   ): Promise<wire.Saga> {
     const definition = new DefinitionStrings(literalStrings).saga(given);
     const body = { ...definition, branches: definition.branches.map(exactBranch) };

@@ -11,6 +11,7 @@ import { buffered, respondJoined } from "./joining/join.js";
 import { type KeyOptions, Keys } from "./keys/keys.js";
 import { keepBodyListenersInBlock } from "./node/body-listeners.js";
 import { collectEndListeners } from "./node/end-listeners.js";
+import { lastErrorHandler } from "./node/last-error-handler.js";
 import { incoming, pathOf } from "./node/request.js";
 import { Outgoing } from "./node/response.js";
 import { replaceMethod } from "./session/drivers/driver.js";
@@ -47,7 +48,9 @@ export function steps<P extends Pool>(options: StepOptions<P>): Steps<P, Request
 /** Middleware that runs what follows it once for each idempotency key. */
 export function idempotency(hf: Handfast, options: KeyOptions): Handler {
   const keys = new Keys(hf, options);
+  const handleErrorsOf = lastErrorHandler(errorHandler());
   return (request, response, next) => {
+    if (keys.handlesErrors) handleErrorsOf(request);
     const outgoing = new Outgoing(response);
     const answer = keys.answer(incoming(request), () => outgoing.capture(next));
     if (answer) answer.then((answered) => outgoing.send(answered)).catch(next);

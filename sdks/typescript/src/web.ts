@@ -3,6 +3,7 @@
 import type { Handfast } from "./client.js";
 import type { Pool } from "./database.js";
 import { UsageError } from "./errors.js";
+import { errorResponse } from "./handlers/error-response.js";
 import { BadBody, type Incoming } from "./handlers/incoming.js";
 import { buffered, respondJoined } from "./joining/join.js";
 import { type KeyOptions, Keys } from "./keys/keys.js";
@@ -33,7 +34,15 @@ export function idempotency<R extends Request, Rest extends unknown[]>(
 ): (request: R, ...rest: Rest) => Promise<Response> {
   const keys = new Keys(hf, options);
   return (request, ...rest) => {
-    const work = async (): Promise<Response> => handler(request, ...rest);
+    const work = async (): Promise<Response> => {
+      try {
+        return await handler(request, ...rest);
+      } catch (error) {
+        const response = keys.handlesErrors ? errorResponse(error) : undefined;
+        if (!response) throw error;
+        return response;
+      }
+    };
     return keys.answer(incoming(request), work) ?? work();
   };
 }

@@ -18,7 +18,7 @@ class FakeProvider {
 }
 
 function declareBooking(version: number, provider: FakeProvider) {
-  const booking = saga("booking", { version, deadline: "1d", onExhausted: "pause" })
+  const booking = saga("booking", { version, edition: 2027, deadline: "1d" })
     .external("charge", {
       do: ({ key }) => provider.charge(key),
       undo: ({ key }) => void provider.charges.delete(key),
@@ -34,7 +34,7 @@ test("an unconfirmed booking is charged once and refunded", async () => {
   const provider = new FakeProvider();
   provider.lostResponses = 2;
   const booking = declareBooking(1, provider);
-  await using node = await startNode();
+  await using node = await startNode({ edition: 2027 });
   await node.worker(booking, { onError: () => undefined });
 
   await node.client.startSaga(booking, { gid: "booking-1", input: {} });
@@ -47,7 +47,7 @@ test("an unconfirmed booking is charged once and refunded", async () => {
 });
 
 test("each run keeps its version", async () => {
-  await using node = await startNode();
+  await using node = await startNode({ edition: 2027 });
   const hf = node.client;
   const provider = new FakeProvider();
   const first = declareBooking(1, provider);
@@ -68,13 +68,13 @@ test("each run keeps its version", async () => {
 
 test("the options in the guide's tables", async () => {
   const work = { do: () => undefined, undo: () => undefined };
-  const child = saga("post-tickets", { version: 1 }).external("post", work);
-  const evening = saga("evening", { version: 1 })
+  const child = saga("post-tickets", { version: 1, edition: 2027 }).external("post", work);
+  const evening = saga("evening", { version: 1, edition: 2027 })
     .external("seat", { ...work, retry: { attempts: 8, within: "1h", first: "2s", cap: "1m" } })
     .external("parking", { ...work, after: [], timeout: "1m" })
     .external("charge", { ...work, after: ["seat", "parking"] })
     .startSaga("post", child, { gid: template("post-{{gid}}"), input: {} });
-  await using node = await startNode();
+  await using node = await startNode({ edition: 2027 });
   await node.worker([child, evening]);
   await node.client.startSaga(evening, { gid: "a", input: {} });
   for (const gid of ["a", "post-a"]) assert.equal((await node.settle(gid)).state, "committed");

@@ -15,13 +15,14 @@ const BookingInput = z.object({
 
 export const booking = saga("booking", {
   version: 1,
+  edition: 2027,
   input: BookingInput,
   pool,
   // One run at a time has the seat, so nobody pays for a seat that another customer gets.
   locks: [template("seat/{{input.seat}}")],
+  releaseLocks: "before_deliveries",
   labels: { customer: template("{{input.customer}}") },
   deadline: "1d",
-  onExhausted: "pause",
 })
   .transaction("quote", {
     compensation: "easy",

@@ -31,7 +31,7 @@ export class Flows {
       literalStrings,
     }: DefinitionOptions & { start?: "start" | "end" | number } = {},
   ): Promise<wire.Flow> {
-    const isLiteral = literalStrings ?? this.transport.strings.isLiteral;
+    const isLiteral = literalStrings ?? this.transport.hasLiteralDefinitions;
     const definition = new DefinitionStrings(isLiteral).flow(given);
     const options = { body: definition, query: { start }, reason };
     return this.transport.request("PUT", pathOf(definition.flow), options);

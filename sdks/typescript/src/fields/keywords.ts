@@ -8,7 +8,8 @@ const RUN = "timeoutMs traceparent tracestate";
 const BLOCK = `${RUN} deadlineMs voteMs input labels locks isolation lockWaitMs sessions ack`;
 
 const OPTIONS = {
-  Handfast: words("token tokenFile timeoutMs literalStrings startWithoutNode failFast trace fetch"),
+  Handfast: words(`edition token tokenFile timeoutMs literalStrings startWithoutNode failFast trace
+    fetch`),
   run: words(RUN),
   saga: words(`${RUN} waitMs`),
   startSaga: words(RUN),
@@ -17,14 +18,14 @@ const OPTIONS = {
   outbox: words(`${RUN} ask deliver input labels deadlineMs`),
   worker: words("concurrency graceMs healthAddress onError aroundCall removeBarrierRowsAfterMs"),
   steps: words(`pool joinPool secret sagaPrefix toleranceMs rootPath bodyBytesMax onError
-    aroundCall`),
+    aroundCall edition`),
 };
 
 /** The fields of a saga in code: those of the API, and the SDK's own. */
 const FIELDS = {
   saga: words(`version input resource workers pool onExhausted releaseLocks deadline deadline_ms
     defaults description isolation labels lock_wait lock_wait_ms locks timeout timeout_ms name
-    branches queue`),
+    branches queue edition`),
   branch: words(`do undo needs output retry undo_retry timeout timeout_ms undo_timeout
     undo_timeout_ms concurrency onExhausted absent_is_undone accept after at_once cancel checks
     compensation confirm delay delay_ms events expect fence for_each if isolation keys kind

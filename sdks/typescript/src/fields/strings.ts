@@ -242,7 +242,10 @@ export class Strings {
 export interface DefinitionOptions {
   /** Why it is stored, for the audit trail. */
   reason?: string;
-  /** Replaces the client's option. Give `false` for a file, whose strings are templates. */
+  /**
+   * Replaces the client's explicit option; its `edition` does not count. Give `false` for a file,
+   * whose strings are templates.
+   */
   literalStrings?: boolean;
 }
 

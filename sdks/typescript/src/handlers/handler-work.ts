@@ -2,20 +2,22 @@
 
 import { checkReturned, verdict } from "./answers.js";
 import * as barrier from "../barrier.js";
-import { type CallHook, withHook } from "./call-hook.js";
+import { withHook } from "./call-hook.js";
 import { type ServiceCall, readTrace } from "../call.js";
 import { type ConnectionOf, type Pool, confine, transaction, withOpening } from "../database.js";
 import { type Fence, guard } from "../fence.js";
 import { asParent } from "../parent.js";
+import type { InvokeOptions } from "../sagas/invoke.js";
 import { watchOtherPools, watchPools } from "../sagas/other-pools.js";
 import { Block, type Ending } from "../session/block.js";
 import type { DriverPool } from "../session/drivers/driver.js";
 import { targetOf } from "../session/joinable.js";
+import { enforceNestedLocks } from "../session/scope.js";
 import { followTrails } from "../session/trail.js";
 
 /** Commits the work, unless the barrier has its result already. */
 export async function runHandler<P extends Pool>(
-  { pool, joinPool, aroundCall }: { pool: P; joinPool?: boolean; aroundCall?: CallHook },
+  { pool, joinPool, aroundCall, enforcesLocks }: InvokeOptions & { pool: P; joinPool: boolean },
   call: barrier.BarrierCall & Partial<ServiceCall>,
   work: (db: ConnectionOf<P>) => unknown,
   fence?: Fence,
@@ -23,10 +25,14 @@ export async function runHandler<P extends Pool>(
   const { gid, branch, kind, attempt } = call;
   const info = { gid, step: branch, verb: kind, attempt, ...readTrace((field) => call[field]) };
   const block = joinPool ? new Block(true) : undefined;
+  const inScope = (db: ConnectionOf<P>): unknown => {
+    if (enforcesLocks) enforceNestedLocks();
+    return work(db);
+  };
   const runWork = (db: ConnectionOf<P>): Promise<unknown> =>
     block
-      ? withPoolCaptured(block, pool, db, work)
-      : confine(db, (confined) => watchPools(pool, () => work(confined)));
+      ? withPoolCaptured(block, pool, db, inScope)
+      : confine(db, (confined) => watchPools(pool, () => inScope(confined)));
   const perform = async (db: ConnectionOf<P>): Promise<unknown> => {
     const parent = kind === "do" || kind === "try" ? gid : undefined;
     const checked = async () => checkReturned(await asParent(parent, () => runWork(db)), kind);

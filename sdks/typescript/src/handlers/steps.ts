@@ -4,9 +4,10 @@ import { type Answer, type CallSettings, accepting, decode, respond } from "./an
 import { NOTHING } from "./barrier-row.js";
 import * as barrier from "../barrier.js";
 import type { CallHook } from "./call-hook.js";
-import { BadCall, type ServiceCall } from "../call.js";
+import { BadCall, type ServiceCall, type WithUuidKey } from "../call.js";
 import type { Handfast } from "../client.js";
 import type { ConnectionOf, Pool } from "../database.js";
+import { type Edition, defaultsOf } from "../edition.js";
 import { TooLateError } from "../errors.js";
 import { readFence } from "../fence.js";
 import { runHandler } from "./handler-work.js";
@@ -22,11 +23,14 @@ import { replyOf } from "../client/waiting.js";
 
 /** The settings of a service's handlers. */
 export interface StepOptions<P extends Pool> extends CallSettings {
+  /** Turns on `joinPool` and `enforceNestedLocks`. Each saga has an edition of its own. */
+  readonly edition?: Edition;
   /** The database that the work changes. It has the table `handfast_barrier`. */
   readonly pool: P;
   /**
    * Whether queries on `pool` in `handler` and `finish` run in the call's transaction, as they do
-   * in a saga's transaction step. By default they commit by themselves, in each attempt.
+   * in a saga's transaction step. Otherwise they commit by themselves, in each attempt.
+   * Default: true only with `edition`.
    */
   readonly joinPool?: boolean;
   /** The path below which the functions of sagas are served. Default `/handfast/sagas`. */
@@ -54,7 +58,7 @@ export interface Steps<P extends Pool, R, H> {
    * With `fenced`, a do or try needs the header `Handfast-Fence`, and passes the fence first.
    */
   handler<Body = unknown>(
-    work: (step: Step<P, Body, R>) => unknown,
+    work: (step: Step<P, Body, R> & { readonly call: WithUuidKey }) => unknown,
     options?: { fenced?: boolean },
   ): H;
   /**
@@ -96,11 +100,16 @@ export function makeSteps<P extends Pool, R extends object, H>(
 ): Steps<P, R, H> {
   warnOfUnknownOptions("steps", options);
   if (options.secret !== false) listSecrets(options.secret);
-  const mounted = new Mounted(
-    options.pool,
-    options.sagaPrefix ?? "/handfast/sagas",
-    options.aroundCall,
-  );
+  const { pool, aroundCall, edition } = options;
+  const defaults = defaultsOf(edition, "`steps`");
+  const callOptions = { aroundCall, enforcesLocks: defaults.enforceNestedLocks };
+  const mounted = new Mounted(pool, options.sagaPrefix ?? "/handfast/sagas", callOptions);
+  // `pool` may be a getter, so each call reads it again.
+  const handlerOptions = () => ({
+    ...callOptions,
+    pool: options.pool,
+    joinPool: options.joinPool ?? defaults.joinPool,
+  });
   return {
     saga: (name, settings) => new Saga(new Declaration(name, settings, mounted.prefix)),
     mount(...sagas) {
@@ -108,7 +117,7 @@ export function makeSteps<P extends Pool, R extends object, H>(
       const answer = accepting(options, (call, body, { path }) => mounted.check(call, body, path));
       return adapt(answer, (path) => mounted.route(path) !== undefined);
     },
-    register: (hf) => registerAtStartUp(hf.transport, [...mounted.sagas.values()]),
+    register: (hf) => registerAtStartUp(hf.transport, [...mounted.sagas.values()], edition),
     handler: (work, { fenced = false } = {}) =>
       adapt(
         accepting(options, (call, bytes, { request, headers }) => {
@@ -117,13 +126,16 @@ export function makeSteps<P extends Pool, R extends object, H>(
           const fence =
             fenced && ["do", "try"].includes(call.kind) ? readFence(headers) : undefined;
           return () =>
-            runHandler(options, call, (db) => work({ db, body, call, request }), fence).then(
-              respond,
-            );
+            runHandler(
+              handlerOptions(),
+              call,
+              (db) => work({ db, body, call, request }),
+              fence,
+            ).then(respond);
         }),
       ),
     async finish(hf, call, work) {
-      const settled = await runHandler(options, call, work);
+      const settled = await runHandler(handlerOptions(), call, work);
       const reply = replyOf(call, settled);
       try {
         if (reply) await hf.reply(call.gid, reply);

@@ -28,6 +28,11 @@ export interface KeyOptions {
   readonly rules?: readonly KeyRule[];
   /** Gets the errors of the node and of handlers that threw. Default: `console.error`. */
   readonly onError?: (error: unknown) => void;
+  /**
+   * Whether a handler's uncaught `lock_held` gets 409 and `busy` 429, so that a retry runs the whole
+   * request again. Default: true only if the client has an `edition`.
+   */
+  readonly errorHandler?: boolean;
 }
 
 const runs = new WeakMap<object, KeyRun>();
@@ -39,10 +44,13 @@ export function runOf(request: object): KeyRun | undefined {
 
 /** The middleware, for any framework. */
 export class Keys {
+  /** The option `errorHandler`, which each framework implements in its own way. */
+  readonly handlesErrors: boolean;
   readonly #store: Store;
   readonly #ruleOf: (method: string, path: string) => Rule;
 
-  constructor(hf: Handfast, { service, rules = [], onError }: KeyOptions) {
+  constructor(hf: Handfast, { service, rules = [], onError, errorHandler }: KeyOptions) {
+    this.handlesErrors = errorHandler ?? hf.transport.defaults.errorHandler;
     const log = (error: unknown): void => console.error("handfast: idempotency keys:", error);
     this.#store = new Store(hf.transport, service, onError ?? log);
     this.#ruleOf = compile(rules);

@@ -24,6 +24,7 @@ import {
   readWhole,
 } from "./responses.js";
 import { waitSignal } from "../workers/step-signal.js";
+import { type Defaults, type Edition, defaultsOf } from "../edition.js";
 import { Strings } from "../fields/strings.js";
 import { needsNode, testMode } from "../blocks/test-mode.js";
 import type * as wire from "../wire.js";
@@ -44,6 +45,8 @@ export interface Trace {
 
 /** The settings of a client. */
 export interface ClientOptions {
+  /** Chooses all recommended defaults. It never changes a definition that the client stores. */
+  edition?: Edition;
   /** The bearer token, if the node wants one. */
   token?: string;
   /** A file with the token, instead. It is read for each call, so the token may be replaced. */
@@ -52,12 +55,12 @@ export interface ClientOptions {
   timeoutMs?: number;
   /**
    * Keeps plain strings from being read as templates, so that a customer's `{{` stays text. Only
-   * `template(…)` then refers to the input and to outputs. Recommended; default false.
+   * `template(…)` then refers to the input and to outputs. Default: true only with `edition`.
    */
   literalStrings?: boolean;
   /**
    * While the node is down, a worker's `start`, `register` of `steps`, and the creation of a
-   * consumer group return, and go on in the background. Default false.
+   * consumer group return, and go on in the background. Default: true only with `edition`.
    */
   startWithoutNode?: boolean;
   /**
@@ -182,6 +185,8 @@ export class Transport {
   readonly timeoutMs: number;
   /** Writes the strings of requests, as `literalStrings` says. */
   readonly strings: Strings;
+  /** For the SDK's own use: the defaults of the client's edition. */
+  readonly defaults: Defaults;
   /** How the gids begin that the client makes; empty until the node has refused one. */
   gidPrefix = "";
   readonly #options: ClientOptions;
@@ -190,9 +195,10 @@ export class Transport {
 
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
     this.#options = { ...options };
+    this.defaults = defaultsOf(options.edition, "the client");
     this.#token = tokenOf(options.token, options.tokenFile);
     this.timeoutMs = options.timeoutMs ?? 10_000;
-    this.strings = new Strings(options.literalStrings ?? false);
+    this.strings = new Strings(options.literalStrings ?? this.defaults.literalStrings);
     if (!(this.timeoutMs >= 0)) throw new TypeError("`timeoutMs` must be zero or more");
     this.addresses = new Addresses(urls, (base, signal) =>
       this.#fetch(`${base}/healthz`, { signal }),
@@ -285,9 +291,19 @@ export class Transport {
     return token ? { authorization: `Bearer ${token}` } : {};
   }
 
+  /** For the SDK's own use: the client's option `edition`. */
+  get edition(): Edition | undefined {
+    return this.#options.edition;
+  }
+
+  /** For the SDK's own use: only the explicit option counts, so an edition changes no definition. */
+  get hasLiteralDefinitions(): boolean {
+    return this.#options.literalStrings ?? false;
+  }
+
   /** For the SDK's own use: the client's option `startWithoutNode`. */
   get startsWithoutNode(): boolean {
-    return this.#options.startWithoutNode ?? false;
+    return this.#options.startWithoutNode ?? this.defaults.startWithoutNode;
   }
 
   /** For the SDK's own use: the client's option `failFast`. */

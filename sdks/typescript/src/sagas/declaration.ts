@@ -1,6 +1,8 @@
 /** A saga in code without its types: checks what is declared, and builds the definition. */
 
+import { type ServiceCall, textKeyOf, uuidKeyOf } from "../call.js";
 import type { Pool } from "../database.js";
+import { type Defaults, defaultsOf } from "../edition.js";
 import { msOf } from "../fields/durations.js";
 import { mayTakeOutput, outputForNothing, readsOnlyOtherFields } from "../frozen/index.js";
 import { misspeltField } from "../fields/keywords.js";
@@ -62,6 +64,7 @@ export class Declaration {
   readonly resource: string;
   /** The database of a saga in workers. */
   readonly pool: Pool | undefined;
+  readonly #defaults: Defaults;
   readonly #branches: wire.Branch[] = [];
   readonly #stepOptions = new Map<string, wire.StepOptions>();
   readonly #outputsForNothing = new Map<string, object | null>();
@@ -74,6 +77,7 @@ export class Declaration {
     readonly prefix?: string,
   ) {
     [this.settings, this.resource, this.pool] = [settings, resource ?? workers ?? "workers", pool];
+    this.#defaults = defaultsOf(settings.edition, `saga ${this.label}`);
     this.#checkName(name);
     this.#checkSpelling("it", "saga", settings);
     if (!Number.isSafeInteger(settings.version) || settings.version < 1) {
@@ -109,6 +113,11 @@ export class Declaration {
   callOf(name: string, version: number, step: string): string {
     const path = `/${name}/${version}/${step}`;
     return this.prefix === undefined ? `RUN ${path}` : `POST ${this.prefix}${path}`;
+  }
+
+  /** The `key` of a step's functions. It depends on no client, so a run keeps its keys. */
+  keyOf(call: Pick<ServiceCall, "gid" | "branch">): string {
+    return this.#defaults.hasUuidKeys ? uuidKeyOf(call) : textKeyOf(call);
   }
 
   definition(): wire.SagaDefinition {
@@ -168,7 +177,8 @@ export class Declaration {
     const body = bodyOf(needs, fields, isInWorkers);
     const call = { call: this.callOf(this.name, this.settings.version, name), body };
     // Without a barrier, only the node has the output.
-    const sendsOutput = isInWorkers && kind === "external" && undo && mayTakeOutput(undo);
+    const takesOutput = undo && (!this.#defaults.guessesFromSource || mayTakeOutput(undo));
+    const sendsOutput = isInWorkers && kind === "external" && takesOutput;
     const undoCall = sendsOutput
       ? { ...call, body: { ...body, output: outputOf(name, true) } }
       : call;
@@ -193,11 +203,13 @@ export class Declaration {
   pauses(name: string): boolean {
     const [branch, { defaults }] = [this.#find(name), this.#wireSettings()];
     const own = branch?.on_exhausted ?? defaults?.steps?.[name]?.on_exhausted;
-    return branch?.kind === "step" && (own ?? defaults?.on_exhausted) === "pause";
+    const onExhausted = own ?? defaults?.on_exhausted ?? this.#defaults.onExhausted;
+    return branch?.kind === "step" && onExhausted === "pause";
   }
 
   /** The output of a step that has returned `undefined`, which may be `void` or a missing row. */
   outputForUndefined(name: string): object | null {
+    if (!this.#defaults.guessesFromSource) return null;
     const known = this.#outputsForNothing.get(name);
     if (known !== undefined) return known;
     const output = outputForNothing(name, String(this.functions.get(name)?.do), this.#branches);

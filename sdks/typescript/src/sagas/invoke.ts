@@ -3,7 +3,7 @@
 import { LATER, Refusal, checkReturned, decode, verdict } from "../handlers/answers.js";
 import * as barrier from "../barrier.js";
 import { type CallHook, withHook } from "../handlers/call-hook.js";
-import { type ServiceCall, readTrace } from "../call.js";
+import { type ServiceCall, readTrace, uuidKeyOf } from "../call.js";
 import { type Connection, confine, type Pool, transaction } from "../database.js";
 import { UsageError } from "../errors.js";
 import { unmarked } from "../frozen/index.js";
@@ -34,15 +34,20 @@ export interface CallBody {
 /** Which of a step's functions is called. */
 export type FunctionKind = "do" | "undo";
 
+/** What a worker or `steps` sets for all its calls. */
+export interface InvokeOptions {
+  aroundCall: CallHook | undefined;
+  enforcesLocks: boolean;
+}
+
 /** A call, with the step that it is for. */
-export interface StepCall {
+export interface StepCall extends InvokeOptions {
   saga: Declaration;
   name: string;
   served: Served;
   call: ServiceCall;
   body: CallBody;
   signal: AbortSignal;
-  aroundCall: CallHook | undefined;
 }
 
 /** The name that operators see. JavaScript names an anonymous function after its property. */
@@ -78,6 +83,7 @@ export async function invokeBehindBarrier(
   kind: FunctionKind,
 ): Promise<barrier.Settled> {
   const [{ pool }, block] = [await targetOf(source), new Block()];
+  if (step.enforcesLocks) block.enforceLocks();
   let ending: Ending = "aborted";
   let refusal: Error | undefined;
   // A delivery can have other effects, so its work counts if it returns.
@@ -137,7 +143,8 @@ async function invoke(
     const trace = readTrace((field) => call[field]);
     const values = await valuesOf(saga, name, served, body, kind);
     const own = kind === "undo" && { output: unmarked(output) };
-    const given = { ...values, gid, key: `${gid}/${call.branch}`, attempt, signal, ...own };
+    const keys = { key: saga.keyOf(call), uuidKey: uuidKeyOf(call) };
+    const given = { ...values, gid, ...keys, attempt, signal, ...own };
     signal.throwIfAborted();
     onBegin?.();
     const work = served[kind];

@@ -7,13 +7,13 @@ import {
   respond,
   respondLater,
 } from "../handlers/answers.js";
-import type { CallHook } from "../handlers/call-hook.js";
 import { BadCall, type ServiceCall } from "../call.js";
 import type { Pool } from "../database.js";
 import { type Declaration, addVersion } from "./declaration.js";
 import { ExternalCall } from "./external.js";
 import {
   type CallBody,
+  type InvokeOptions,
   type FunctionKind,
   type StepCall,
   functionName,
@@ -29,7 +29,7 @@ export class Mounted {
   constructor(
     private readonly pool: Pool,
     readonly prefix: string,
-    private readonly aroundCall?: CallHook,
+    private readonly options: InvokeOptions,
   ) {
     if (!/^(\/(?!\.\.?(\/|$))[\w.~-]+)+$/.test(prefix)) {
       throw new TypeError("`sagaPrefix` must be a path such as /handfast/sagas");
@@ -74,7 +74,7 @@ export class Mounted {
       call,
       body,
       signal,
-      aroundCall: this.aroundCall,
+      ...this.options,
     };
     return (onFunction) => {
       onFunction(functionName(served, kind));

@@ -2,6 +2,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 
+import type { Edition } from "../edition.js";
 import { HandfastError, ProblemError } from "../errors.js";
 import { warn } from "../log.js";
 import { callAtStartUp } from "../link/background.js";
@@ -11,7 +12,7 @@ import type { Declaration } from "./declaration.js";
 import { outdatedDefaults } from "./defaults.js";
 import { isStandard } from "./schema.js";
 import { forgetDefaults } from "./start.js";
-import { warnAtStart } from "./warnings.js";
+import { mentionEditions, warnAtStart } from "./warnings.js";
 
 const GIDS_MAX = 5;
 
@@ -46,8 +47,10 @@ export class MissingHandlersError extends HandfastError {
 export async function registerAtStartUp(
   transport: Transport,
   sagas: Declaration[],
+  stepsEdition: Edition | undefined,
 ): Promise<Registered> {
   if (sagas.length === 0) throw new TypeError("no saga is mounted: call `mount` first");
+  mentionEditions(sagas, { "`steps`": stepsEdition, client: transport.edition });
   const subject = `the registration of ${sagas.map(({ label }) => label).join(", ")}`;
   const result = await callAtStartUp(transport, subject, () => register(transport, sagas));
   return "value" in result ? result.value : { newer: [] };

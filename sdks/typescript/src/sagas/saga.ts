@@ -1,5 +1,6 @@
 /** The builder of a saga in code. Its type grows with the output of each branch. */
 
+import type { WithUuidKey } from "../call.js";
 import type { ConnectionOf, Pool } from "../database.js";
 import type { Branch, DefinitionOptions } from "../fields/strings.js";
 import type * as wire from "../wire.js";
@@ -25,6 +26,7 @@ type Call<S, Outputs, Needs extends keyof Outputs, Each> = SagaCall<
   Pick<Outputs, Needs>
 > &
   SagaAttempt &
+  WithUuidKey &
   ListItem<{ input: Accepted<S> } & Outputs, Each>;
 
 type WithDb<Db> = [Db] extends [never]

@@ -1,6 +1,7 @@
 /** The declarations of a saga in code, and the types that flow from one branch to the next. */
 
 import type { Pool } from "../database.js";
+import type { Edition } from "../edition.js";
 import type { Branch, Templated } from "../fields/strings.js";
 import type { RetryLater } from "../handlers/retry-later.js";
 import type { Trace } from "../link/transport.js";
@@ -9,11 +10,16 @@ import type { AsJson, Schema } from "./schema.js";
 
 /** The fields of a saga's definition, but for its name and branches. */
 export interface DefinitionSettings<S extends Schema = Schema> extends Templated<
-  Omit<wire.SagaDefinition, "name" | "branches" | "input">
+  Omit<wire.SagaDefinition, "name" | "branches" | "input" | "edition">
 > {
+  /** Chooses all recommended defaults. Adding it to a stored saga needs a new `version`. */
+  edition?: Edition;
   /** The type of the input: a JSON Schema, or a schema of a library such as zod. */
   input?: S;
-  /** With `pause`, a step that has used up its retries waits for an operator. Default `abort`. */
+  /**
+   * With `pause`, a step that has used up its retries waits for an operator. Default: `pause` with
+   * `edition`, and else `abort`.
+   */
   onExhausted?: wire.OnExhausted;
   /** When a committed run releases its `locks`. Default `at_end`. */
   releaseLocks?: wire.ReleaseLocks;
@@ -42,7 +48,10 @@ export interface SagaCall<Input = unknown, Outputs = Record<string, unknown>> {
   /** The outputs of the branches in `needs`. */
   readonly outputs: Outputs;
   readonly gid: string;
-  /** The same in all attempts and in the undo. Give it to a provider as an idempotency key. */
+  /**
+   * The same in all attempts and in the undo. Give it to a provider as an idempotency key. It is a
+   * UUID if the saga has an `edition`, and otherwise a text that can exceed 64 characters.
+   */
   readonly key: string;
 }
 

@@ -13,7 +13,8 @@ export class Scope {
   hasSavepoint = false;
   /** Told when code in it asks a pool that has not joined for a connection. */
   onOtherPool: ((core: object) => void) | undefined;
-  #enforcesLocks = false;
+  /** Unless it is set, the scope around this one decides. */
+  #enforcesLocks: boolean | undefined;
 
   /**
    * @param kind An `operation`, such as a save, may begin a transaction but no named savepoint.
@@ -30,14 +31,14 @@ export class Scope {
     return this.kind === "detached" || (this.parent?.isDetached ?? false);
   }
 
-  /** Whether a block around it has called {@link enforceNestedLocks}. */
+  /** Whether {@link enforceNestedLocks} applies, by a call or by an edition. */
   get enforcesLocks(): boolean {
-    return this.#enforcesLocks || (this.parent?.enforcesLocks ?? false);
+    return this.#enforcesLocks ?? this.parent?.enforcesLocks ?? false;
   }
 
-  enforceLocks(): void {
-    if (this.kind === "block") this.#enforcesLocks = true;
-    else this.parent?.enforceLocks();
+  enforceLocks(isEnforced = true): void {
+    if (this.kind === "block") this.#enforcesLocks = isEnforced;
+    else this.parent?.enforceLocks(isEnforced);
   }
 
   isWithin(outer: Scope): boolean {
@@ -58,9 +59,11 @@ export function currentScope(): Scope | undefined {
  * For the rest of the running block or step, a write waits until another task's nested transaction
  * that has locked or updated rows has ended, however long that takes. So such a transaction must
  * not await another task's write. Outside a block it does nothing.
+ *
+ * With an edition, this is the default, and `false` turns it off.
  */
-export function enforceNestedLocks(): void {
-  currentScope()?.enforceLocks();
+export function enforceNestedLocks(isEnforced?: boolean): void {
+  currentScope()?.enforceLocks(isEnforced !== false);
 }
 
 /** Tells the innermost scope that wants to know that the running code uses this pool. */

@@ -2,15 +2,15 @@
 
 import { type CallSettings, respond } from "../handlers/answers.js";
 import type { Settled } from "../barrier.js";
-import type { CallHook } from "../handlers/call-hook.js";
 import { RetryLater } from "../handlers/retry-later.js";
-import { type ServiceCall, readTrace, withKeepMs } from "../call.js";
+import { type ServiceCall, readTrace, textKeyOf, withKeepMs } from "../call.js";
 import { UsageError } from "../errors.js";
 import { parseJson } from "../json.js";
 import { logFailure } from "../log.js";
 import type { Declaration } from "../sagas/declaration.js";
 import {
   type CallBody,
+  type InvokeOptions,
   type FunctionKind,
   type StepCall,
   functionName,
@@ -40,15 +40,16 @@ export async function runAttempt(
   leased: wire.WorkerCall,
   state: AttemptState,
   onError: CallSettings["onError"] = logFailure,
-  aroundCall?: CallHook,
+  options: InvokeOptions,
 ): Promise<wire.WorkerResult> {
   const { lease, gid, branch, step: name, attempt, headers } = leased;
   const { signal } = state;
   const kind = leased.verb as FunctionKind;
   const trace = readTrace((field) => headers[field]);
-  const named: ServiceCall = { gid, branch, kind, attempt, key: `${gid}/${branch}`, ...trace };
   const label = `${leased.saga}@${leased.version}`;
   const saga = sagas.get(label);
+  const key = saga?.keyOf(leased) ?? textKeyOf(leased);
+  const named: ServiceCall = { gid, branch, kind, attempt, key, ...trace };
   const served = saga?.functions.get(name);
   try {
     if (!saga || !served?.[kind]) {
@@ -56,7 +57,7 @@ export async function runAttempt(
     }
     const call = withKeepMs(named, headers["handfast-keep-ms"] ?? null);
     const body = parseJson(leased.body) as CallBody;
-    const step = { saga, name, served, call, body, signal, aroundCall };
+    const step = { saga, name, served, call, body, signal, ...options };
     return await withStepSignal(signal, () => runFunction(step, kind, lease, state));
   } catch (error) {
     const exception = exceptionOf(error, signal);

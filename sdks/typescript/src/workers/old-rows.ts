@@ -6,6 +6,7 @@
 import { type Pool, dialectOf, execute, text, transaction } from "../database.js";
 import { messageOf } from "../errors.js";
 import { TIMER_MS_MAX, sleep } from "../link/backoff.js";
+import { hasCode } from "../link/retry.js";
 import { type Transport, escape } from "../link/transport.js";
 import { warn } from "../log.js";
 import { BARRIER } from "../sql.js";
@@ -19,6 +20,9 @@ const BETWEEN_BATCHES_MS = 50;
 const PASSES_PER_PERIOD = 4;
 const BETWEEN_PASSES_MS_LEAST = 1000;
 const AFTER_FAILURE_MS_MAX = 60_000;
+const RETENTION_TOO_SHORT =
+  "Handfast: the barrier's old rows are kept, because the node's `retention_ms` is too short for " +
+  "the edition's default: set the worker's `removeBarrierRowsAfterMs` to at most half of it";
 
 /** Returns those of the rows that may go. */
 type AskNode = (rows: wire.BarrierRow[]) => Promise<wire.BarrierRow[]>;
@@ -27,9 +31,11 @@ type AskNode = (rows: wire.BarrierRow[]) => Promise<wire.BarrierRow[]>;
 export async function keepRemovingOldRows(
   transport: Transport,
   served: WorkerSagas,
-  afterMs: number,
+  givenAfterMs: number | undefined,
   signal: AbortSignal,
 ): Promise<void> {
+  const afterMs = givenAfterMs ?? transport.defaults.removeBarrierRowsAfterMs;
+  if (afterMs === Infinity) return;
   const path = `/v1/workers/${escape(served.resource)}/ended-steps`;
   const sagas = [...new Set([...served.byLabel.values()].map(({ name }) => name))];
   const askNode: AskNode = async (rows) => {
@@ -39,11 +45,17 @@ export async function keepRemovingOldRows(
   while (!signal.aborted) {
     let pauseMs = Math.max(afterMs / PASSES_PER_PERIOD, BETWEEN_PASSES_MS_LEAST);
     for (const pool of barrierPools(served)) {
-      await removeEnded(pool, askNode, signal).catch((error: unknown) => {
+      try {
+        await removeEnded(pool, askNode, signal);
+      } catch (error) {
         if (signal.aborted) return;
+        // A short retention is the operator's choice, and no mistake of the program.
+        if (givenAfterMs === undefined && hasCode(error, "bad_time")) {
+          return console.warn(RETENTION_TOO_SHORT);
+        }
         warn("HANDFAST_WORKER", `the barrier's old rows are not removed: ${messageOf(error)}`);
         pauseMs = Math.min(pauseMs, AFTER_FAILURE_MS_MAX);
-      });
+      }
     }
     await sleep(Math.min(pauseMs, TIMER_MS_MAX), signal).catch(() => undefined);
   }

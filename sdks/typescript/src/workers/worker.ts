@@ -10,6 +10,7 @@ import { messageOf } from "../errors.js";
 import { warnOfUnknownOptions } from "../fields/keywords.js";
 import { warn } from "../log.js";
 import type { AnySaga } from "../sagas/saga.js";
+import { mentionEditions } from "../sagas/warnings.js";
 import { outsideTransaction } from "../session/scope.js";
 import type { Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
@@ -46,7 +47,8 @@ export interface WorkerOptions {
   readonly aroundCall?: CallHook;
   /**
    * How long after a run's end the barrier keeps its steps' rows, which hold their outputs. At most
-   * half of the node's `retention_ms`. Default: for ever.
+   * half of the node's `retention_ms`. `Infinity` keeps them for ever. Default: 3 days if the
+   * client has an `edition`, and else for ever.
    */
   readonly removeBarrierRowsAfterMs?: number;
 }
@@ -90,17 +92,19 @@ export class Worker implements AsyncDisposable {
       checkGrace(graceMs),
     ];
     this.#removeRowsAfterMs = options.removeBarrierRowsAfterMs;
-    if (!Number.isSafeInteger(this.#removeRowsAfterMs ?? 0) || (this.#removeRowsAfterMs ?? 0) < 0) {
-      throw new TypeError("`removeBarrierRowsAfterMs` must be a whole number from 0");
+    const afterMs = this.#removeRowsAfterMs ?? Infinity;
+    if (afterMs !== Infinity && (!Number.isSafeInteger(afterMs) || afterMs < 0)) {
+      throw new TypeError("`removeBarrierRowsAfterMs` must be a whole number from 0, or Infinity");
     }
     const { resource, byLabel, stepLimits } = (this.#sagas = checkSagas(sagas));
     const offer = { sagas: [...byLabel.keys()], capacity: concurrency };
     this.#link = new WorkerLink(transport, resource, offer, (stop) => this.#functions.stop(stop));
     this.#reporter = new Reporter(this.#link, this.#end.signal, () => this.#endIfDrained());
+    const callOptions = { aroundCall, enforcesLocks: transport.defaults.enforceNestedLocks };
     this.#functions = new RunningFunctions(
       this.#link,
       stepLimits,
-      (call, state) => runAttempt(byLabel, call, state, onError, aroundCall),
+      (call, state) => runAttempt(byLabel, call, state, onError, callOptions),
       (call, result) => this.#report(call, result),
     );
     if (healthAddress !== undefined) {
@@ -141,6 +145,7 @@ export class Worker implements AsyncDisposable {
   async start(): Promise<this> {
     if (this.#hasStarted) throw new TypeError("a worker runs only once: make another");
     this.#hasStarted = true;
+    mentionEditions([...this.#sagas.byLabel.values()], { client: this.#transport.edition });
     const waiting = new AbortController();
     const hasLeftStart = once(waiting.signal, "abort");
     const onWait = (): void => {
@@ -217,9 +222,7 @@ export class Worker implements AsyncDisposable {
     this.#isWorking = true;
     try {
       if (!signal.aborted) this.#link.startThread();
-      if (this.#removeRowsAfterMs !== undefined) {
-        void keepRemovingOldRows(this.#transport, this.#sagas, this.#removeRowsAfterMs, signal);
-      }
+      void keepRemovingOldRows(this.#transport, this.#sagas, this.#removeRowsAfterMs, signal);
       for (const backoff = new Backoff(20, PAUSE_MS_MAX); !signal.aborted;) {
         if (await this.#takeCalls()) backoff.reset();
         else await backoff.wait(signal);

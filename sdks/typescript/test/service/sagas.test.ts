@@ -9,6 +9,7 @@ import { fileURLToPath } from "node:url";
 import pg from "pg";
 import { z } from "zod";
 
+import { uuidKeyOf } from "../../src/call.js";
 import { type AbortedError, LATER, type Schema, barrier, template } from "../../src/index.js";
 import { type TestNode, failStep, startNode } from "../../src/testing.js";
 import { steps } from "../../src/web.js";
@@ -274,7 +275,9 @@ test("the manual's order passes the tools, commits and is undone", needsPostgres
   await node.advance(3 * DAY_MS);
   assert.equal((await node.settle("unpaid")).state, "aborted");
   await until(() => billed.length === 3);
-  const lines = billed.map((line) => line.replace(/\/.*/, ""));
-  assert.deepEqual(lines, ["invoice 24 paid", "invoice 12 unpaid", "void unpaid"]);
+  const invoiceKey = async (gid: string) =>
+    uuidKeyOf({ gid, branch: (await hf.get(gid)).branches![1]!.id! });
+  const [paid, unpaid] = [await invoiceKey("paid"), await invoiceKey("unpaid")];
+  assert.deepEqual(billed, [`invoice 24 ${paid}`, `invoice 12 ${unpaid}`, `void ${unpaid}`]);
   assert.deepEqual(await db.rows("SELECT free, gid FROM item, parcel"), [{ free: 3, gid: "paid" }]);
 });
