@@ -1,8 +1,11 @@
 """The guide quotes these tests, in its pages on testing and on versions."""
 
-import pytest
+from dataclasses import dataclass
 
-from handfast import Saga, Template
+import pytest
+from recorder import ended
+
+from handfast import BadRequest, Saga, Template
 
 
 @pytest.fixture
@@ -94,3 +97,57 @@ def test_the_options_in_the_guide_s_tables(handfast_sagas):
     test = handfast_sagas(child, saga)
     test.hf.start_saga(saga, gid="a")
     assert [test.settle(gid)["state"] for gid in ("a", "post-a")] == ["committed"] * 2
+
+
+@dataclass
+class OrderV1:
+    seat: str
+
+
+@dataclass
+class Order:
+    seat: str
+    voucher: str | None = None
+
+
+def declare_order(version, input):
+    order = Saga("order", version=version, edition=2027, input=input)
+    order.external(lambda input: input.seat, name="reserve")
+    return order
+
+
+def test_an_old_version_keeps_its_own_input_type(hf):
+    with hf.worker(declare_order(1, OrderV1)):
+        pass
+    with pytest.raises(BadRequest, match="`order@1` keep its own unchanged copy of the input type"):
+        hf.worker(declare_order(1, Order), declare_order(2, Order)).start()
+
+    old, new = declare_order(1, OrderV1), declare_order(2, Order)
+    with hf.worker(old, new):
+        assert hf.run_saga(old, OrderV1("A1")).output("reserve") == "A1"
+        assert hf.run_saga(new, Order("A2", "spring")).output("reserve") == "A2"
+
+
+def declare_trip(version, order):
+    trip = Saga("trip", version=version, edition=2027)
+    trip.external(lambda: None, name="plan")
+    trip.start_saga(order, {"seat": "A1"}, Template("order-{{gid}}"))
+    return trip
+
+
+def test_an_old_parent_keeps_starting_the_old_child(hf):
+    old_order, new_order = declare_order(1, OrderV1), declare_order(2, Order)
+    with hf.worker(old_order, declare_trip(1, old_order)):
+        pass
+    with pytest.raises(BadRequest, match="`trip@1` keep starting the same version of `order`"):
+        hf.worker(old_order, new_order, declare_trip(1, new_order)).start()
+
+    old_trip, new_trip = declare_trip(1, old_order), declare_trip(2, new_order)
+    with hf.worker(old_order, new_order, old_trip, new_trip):
+        hf.run_saga(old_trip, gid="monday")
+        hf.run_saga(new_trip, gid="tuesday")
+        assert [ended(hf, gid) for gid in ("monday", "tuesday")] == ["committed"] * 2
+    assert [hf.get(f"order-{gid}")["saga"] for gid in ("monday", "tuesday")] == [
+        "order@1",
+        "order@2",
+    ]

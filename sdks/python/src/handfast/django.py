@@ -16,6 +16,7 @@ from django.urls import Resolver404, get_urlconf, path, resolve
 from django.utils.deprecation import MiddlewareMixin
 from django.views.decorators.csrf import csrf_exempt
 
+from . import wire
 from ._call import Call
 from ._frameworks import retry_later
 from ._frameworks.django_joins import RequestAtomic, mark_error_response, read_body
@@ -108,13 +109,15 @@ class Steps(BaseSteps):
         vars(exempt)["login_required"] = False
         return exempt
 
-    async def _run_guarded(self, call: Call, source: Any, work: GuardedWork) -> Settled:
+    async def _run_guarded(
+        self, call: Call, source: Any, work: GuardedWork, isolation: wire.Isolation | None = None
+    ) -> Settled:
         # `ATOMIC_REQUESTS` of other databases would see no error, and would hold external steps.
         with ExitStack() as stack:
             for alias, database in connections.settings.items():
                 if database["ATOMIC_REQUESTS"] and alias != source:
                     stack.enter_context(atomic(alias))
-            return await super()._run_guarded(call, source, work)
+            return await super()._run_guarded(call, source, work, isolation)
 
     def _view(self, request: HttpRequest, work: Work | None) -> HttpResponse:
         return self._serve(request, lambda read: self.respond(read, work))

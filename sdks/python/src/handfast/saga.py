@@ -63,6 +63,7 @@ class Step(Generic[P, T]):
         self._in_workers = in_workers
         self._timeout: Duration | None = None
         self._concurrency: int | None = None
+        self._isolation: wire.Isolation | None = None
         self._saga: Saga | None = None
         self._originals: list[Step[..., Any]] = []
         """The steps that this one reuses, directly or not. It is among their `_copies`."""
@@ -167,7 +168,9 @@ class Saga(Adds[None]):
     `deliver`.
     With `concurrency`, one worker runs the function at most so many times at once. For a limit
     over all workers, use `limit={"concurrency": 3, "rate": "5/s"}`, with either field or both.
-    Neither needs a new version when it changes.
+    Unless the function is external, `isolation` is the level of its transaction and of its undo's:
+    `"read_committed"`, `"repeatable_read"` or `"serializable"`. None of these three needs a new
+    version when it changes.
 
     The methods of `Branches` add waits, SQL steps and calls to other services. Their plain strings
     are always text.
@@ -334,6 +337,7 @@ class Saga(Adds[None]):
         name: str | None = None,
         database: Any = None,
         timeout: Duration | None = None,
+        isolation: wire.Isolation | None = None,
         **options: Any,
     ) -> Step[P, T]:
         earlier = work if isinstance(work, Step) else None
@@ -342,7 +346,11 @@ class Saga(Adds[None]):
                 raise TypeError(f"`{earlier.name}` is of another kind in its first saga")
             work, name = earlier._functions["do"].work, name or earlier.name
             database = database or earlier._database
+            isolation = isolation or earlier._isolation
         name = name or work.__name__
+        check_choice(isolation, wire.Isolation, f"`isolation` of `{name}`")
+        if isolation and kind == "external":
+            raise ValueError(f"`{name}` is external, so it has no transaction: remove `isolation`")
         keywords.check(options, _FUNCTION_OPTIONS, f"`{name}`", ["timeout", "database"])
         has_items, is_after_abort = options.get("for_each") is not None, kind == "aborted"
         sources = self._sources(has_items, is_after_abort, "only_if" in options or "if" in options)
@@ -350,6 +358,7 @@ class Saga(Adds[None]):
         step = Step(
             work, name, sources, is_external=is_external, database=database, in_workers=in_workers
         )
+        step._isolation = isolation
         if timeout is not None:
             options["retry"] = _with_timeout(options.get("retry") or {}, timeout, name, in_workers)
             step._timeout = timeout

@@ -29,14 +29,16 @@ def node():
 class Service:
     """`work(run)` returns the status and the parts of the body."""
 
-    def __init__(self, kind, url, *rules, work=None, name=None):
+    def __init__(self, kind, url, *rules, work=None, name=None, **options):
         self.kind, self.runs = kind, 0
         self.work = work or (lambda run: (201, [b"\xff", uuid.uuid4().bytes]))
         name = name or uuid.uuid4().hex
         if kind == "wsgi":
-            self.app = WsgiMiddleware(self.wsgi, Handfast(url, timeout=0), name, rules)
+            self.app = WsgiMiddleware(self.wsgi, Handfast(url, timeout=0), name, rules, **options)
         else:
-            self.app = AsgiMiddleware(self.asgi, AsyncHandfast(url, timeout=0), name, rules)
+            self.app = AsgiMiddleware(
+                self.asgi, AsyncHandfast(url, timeout=0), name, rules, **options
+            )
 
     def wsgi(self, environ, start):
         self.runs += 1
@@ -69,6 +71,44 @@ def kind(request):
 
 def code(response):
     return response.status_code, response.json()["code"]
+
+
+def user_in(environ_or_scope):
+    headers = environ_or_scope.get("headers", [])
+    return environ_or_scope.get("HTTP_USER") or dict(headers).get(b"user", b"").decode()
+
+
+def test_only_the_user_tells_callers_apart_if_there_is_one(kind, node):
+    service = Service(kind, node.url, Rule(caller_required=True, if_running="accept"), user=user_in)
+    first = service.send(headers={"user": "ann", "authorization": "old"})
+    for headers, runs in [
+        ({"user": "ann", "authorization": "renewed", "cookie": "theme=dark"}, 1),
+        ({"user": "ann"}, 1),
+        ({"user": "bob", "authorization": "old"}, 2),
+        ({"authorization": "ann"}, 3),
+        ({"authorization": "old"}, 4),
+        ({"authorization": "old"}, 4),
+    ]:
+        assert (service.send(headers=headers).status_code, service.runs) == (201, runs)
+    polled = service.send("GET", "/.handfast/keys/k/POST/pay", headers={"user": "ann"})
+    assert polled.content == first.content
+
+
+def test_a_user_that_is_no_id_runs_nothing(node):
+    service = Service("wsgi", node.url, user=lambda environ: object())
+    with pytest.raises(TypeError, match="return the user's id"):
+        service.send()
+    assert service.runs == 0
+
+
+def test_an_exempt_route_passes_untouched(kind, node):
+    service = Service(kind, node.url, Rule(key_required=True), exempt=["POST /login"])
+    logins = [service.send(path="/login", key=key) for key in ("k", "k", None)]
+    assert [one.headers.get("set-cookie") for one in logins] == ["a=b"] * 3
+    assert code(service.send(key=None)) == (400, "key_missing")
+    for wrong in ("POST /login", [""], ["login"]):
+        with pytest.raises(ValueError, match="route"):
+            Service(kind, node.url, exempt=wrong)
 
 
 def test_a_response_is_repeated_without_its_secrets(kind, node):

@@ -19,6 +19,7 @@ _INTERRUPTS_AND_XA_ERRORS = (1317, 1399, 1400, 1440, 1969)
 # PostgreSQL lacks a procedure, which the node creates only in the database that it uses.
 _UNDEFINED_FUNCTION = "42883"
 _UNDEFINED_TABLE = ("42P01", 1146)
+_MISSING_RIGHT = ("42501", 1044, 1142)
 
 
 def is_of_a_database(error: BaseException) -> bool:
@@ -30,9 +31,12 @@ def is_conflict(error: BaseException) -> bool:
     """Whether the work met another transaction, so that it may succeed when it runs again."""
     # A later error can hide a deadlock, as when MySQL has dropped the savepoint to roll back to.
     # But the application may have its own answer to a lock timeout, such as "the seat is taken".
-    return any(_has_code(one, _LOCK_TIMEOUTS) for one in _causes(error)) or any(
-        _has_code(one, _ROLLBACKS) for one in _causes_and_contexts(error)
-    )
+    return any(_has_code(one, _LOCK_TIMEOUTS) for one in _causes(error)) or is_rollback(error)
+
+
+def is_rollback(error: BaseException) -> bool:
+    """Whether it is, or was raised in the handling of, a serialization failure or a deadlock."""
+    return any(_has_code(one, _ROLLBACKS) for one in _causes_and_contexts(error))
 
 
 def is_refusal(error: BaseException) -> bool:
@@ -73,14 +77,26 @@ def explain_failed_begin(error: BaseException, resource: str) -> None:
 
 
 def explain_missing_outbox(error: BaseException) -> None:
-    """Adds the cure to the message. The error keeps its type, and MySQL's number stays first."""
-    is_missing = any(_has_code(one, _UNDEFINED_TABLE) for one in _causes(error))
-    if is_missing and error.args and isinstance(message := error.args[-1], str):
-        cure = (
-            "Handfast: create the table `handfast_outbox` in this database, with the SQL that "
-            "`handfast outbox schema` prints, or with `handfast.outbox_table.install`."
-        )
-        error.args = (*error.args[:-1], f"{message}\n{cure}")
+    cure = (
+        "create the table `handfast_outbox` in this database, with the SQL that "
+        "`handfast outbox schema` prints, or with `handfast.outbox_table.install`."
+    )
+    _add_cure(error, _UNDEFINED_TABLE, cure)
+
+
+def explain_missing_right(error: BaseException, dialect: str) -> None:
+    cure = (
+        "this user may not create Handfast's tables. Create them in a migration, with the SQL that "
+        f"`handfast tables --for {dialect}` prints, and let the user read and write them."
+    )
+    _add_cure(error, _MISSING_RIGHT, cure)
+
+
+def _add_cure(error: BaseException, codes: tuple[str | int, ...], cure: str) -> None:
+    """The error keeps its type, and MySQL's number stays first."""
+    has_code = any(_has_code(one, codes) for one in _causes(error))
+    if has_code and error.args and isinstance(message := error.args[-1], str):
+        error.args = (*error.args[:-1], f"{message}\nHandfast: {cure}")
 
 
 def _has_code(error: BaseException, codes: tuple[str | int, ...]) -> bool:

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 from .._db.connection import Db, adapt, resolved, transaction_async
 from .._db.sql import PROJECTION
+from .._db.tables import create_table
 
 # Names become part of statements. With its version, a table's must fit into 63 bytes.
 _NAME = re.compile(r"[a-z][a-z0-9_]{0,47}")
@@ -53,7 +54,7 @@ class Versions:
     async def open(self, create: Callable[[Any], object] | None) -> Row:
         """The row of this version. If there is none, it is made, with the tables."""
         async with self._alone() as (connection, db):
-            await self._run(db, "schema")
+            await create_table(db, PROJECTION)
             await self._lock_sqlite(db)
             rows = await self._select(db, "all")
             self._check_others(rows)

@@ -2,35 +2,65 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import contextlib
+import random
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
-from .. import barrier
+from .. import barrier, wire
 from .._call import Call
 from .._db.connection import adapt, connection_async, resolved, transaction_async
+from .._db.driver_errors import is_rollback
+from .._db.isolation import set_by_session, set_by_statement
 from .._sagas.functions import Function
+from ..errors import RetryLater
 from .guards import guarded, is_unused, watch_other_connections
 
 GuardedWork = Callable[[Any, bytes | None], object]
 """Takes `db`, and the output of the branch's do."""
+
+# The wait is random, so that the same transactions do not meet again. The node's least is 100 ms.
+_SECONDS_AFTER_CONFLICT = (0.1, 0.3)
 
 
 def is_scoped_session(source: Any) -> bool:
     return hasattr(source, "session_factory")
 
 
-async def run_behind_barrier(call: Call, source: Any, work: GuardedWork) -> barrier.Settled:
+async def run_behind_barrier(
+    call: Call, source: Any, work: GuardedWork, isolation: wire.Isolation | None = None
+) -> barrier.Settled:
     """Runs the work in a new transaction, unless the barrier forbids it, and commits."""
 
     async def run(output: bytes | None, reopen: barrier._Reopen) -> object:
-        async with guarded(db, reopen, is_first=is_first):
-            return await resolved(work(connection, output))
+        # Here too, because the barrier would record a refusal that a conflict has caused.
+        with _retrying_conflicts(isolation):
+            async with guarded(db, reopen, is_first=is_first):
+                return await resolved(work(connection, output))
 
     watch_other_connections(source)
-    async with transaction_async(source, for_barrier=True) as connection:
-        db = adapt(connection)
-        is_first = await is_unused(db, source)
-        return await barrier._run_step(call, db, run, marks=True)
+    with _retrying_conflicts(isolation):
+        async with transaction_async(source, for_barrier=True) as connection:
+            db = adapt(connection)
+            is_set = isolation and await set_by_session(db, isolation)
+            is_first = await is_unused(db, source)
+            if isolation and not is_set:
+                await set_by_statement(db, isolation)
+            return await barrier._run_step(call, db, run, marks=True)
+
+
+@contextlib.contextmanager
+def _retrying_conflicts(isolation: wire.Isolation | None) -> Iterator[None]:
+    """At a chosen level, conflicts are routine, so they must not use up a step's attempts."""
+    try:
+        yield
+    except RetryLater:
+        raise
+    except Exception as error:
+        if not (isolation and is_rollback(error)):
+            raise
+        why = "its transaction has met a serialization failure or a deadlock"
+        raise RetryLater(random.uniform(*_SECONDS_AFTER_CONFLICT), why) from error
 
 
 async def run_outside_barrier(

@@ -111,7 +111,7 @@ async def _match_stored(link: Link, saga: Saga) -> _Match | None:
         if await _is_for_development(link):
             return None
         if not (branches := await _with_stored_event_ids(link, saga)):
-            raise
+            raise _with_cure_for_shared_code(error, saga) from None
         match = await _compare(link, saga, {"branches": branches})
         _log.warning(
             "`%s` is stored with one event id for all its runs, so only the first run can append "
@@ -119,6 +119,29 @@ async def _match_stored(link: Link, saga: Saga) -> _Match | None:
             saga,
         )
         return match
+
+
+def _with_cure_for_shared_code(error: BadRequest, saga: Saga) -> BadRequest:
+    """Raising a version does not help if the change also reaches the old version's definition."""
+    starts = [
+        child
+        for branch in saga._branches
+        if (child := started_saga(branch)) and f"`branches.{branch['name']}.do.body" in error.detail
+    ]
+    if "differs at `input" in error.detail:
+        cure = (
+            f"Let `{saga}` keep its own unchanged copy of the input type, even if a field was only "
+            "added or is optional, and give the changed type to a new version."
+        )
+    elif starts:
+        cure = (
+            f"Let `{saga}` keep starting the same version of `{starts[0]}` in the same way, and "
+            f"start the new one from a new version of `{saga.name}`."
+        )
+    else:
+        return error
+    problem: wire.Problem = {**error.problem, "cure": f"{cure} {error.cure or ''}".strip()}
+    return BadRequest(problem, error.status)
 
 
 async def _compare(link: Link, saga: Saga, changes: Mapping[str, Any]) -> _Match:

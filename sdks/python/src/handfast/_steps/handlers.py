@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Literal
 
-from .. import barrier
+from .. import barrier, wire
 from .._call import BadCall, Call, Kind
 from .._client.waiting_runs import reply_of
 from .._db.connection import (
@@ -235,7 +235,7 @@ class BaseSteps:
         try:
             if step._is_external:
                 return responses.of_result(await self._run_external(call, source, step))
-            return responses.of_result(await self._run_guarded(call, source, work))
+            return responses.of_result(await self._run_guarded(call, source, work, step._isolation))
         except InProgress:
             return responses.in_progress()
         except RetryLater as later:
@@ -289,8 +289,10 @@ class BaseSteps:
 
         return await self._run_guarded(call, self._database, run)
 
-    async def _run_guarded(self, call: Call, source: Any, work: GuardedWork) -> barrier.Settled:
-        return await run_behind_barrier(call, source, work)
+    async def _run_guarded(
+        self, call: Call, source: Any, work: GuardedWork, isolation: wire.Isolation | None = None
+    ) -> barrier.Settled:
+        return await run_behind_barrier(call, source, work, isolation)
 
     def _too_long(self) -> Response:
         detail = f"it has more than {self._body_bytes_max} bytes, or than the framework allows"

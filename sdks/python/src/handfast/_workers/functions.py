@@ -151,7 +151,8 @@ class Functions:
             cancellation.current_cancellation().check()
             return result
 
-        return results.of_barrier(await run_behind_barrier(call, served.source, work))
+        isolation = served.step._isolation
+        return results.of_barrier(await run_behind_barrier(call, served.source, work, isolation))
 
     async def _run_external(self, served: _Served, call: Call) -> Result:
         output, may_have_acted = b"", True
@@ -203,13 +204,14 @@ def _source(saga: Saga, step: Step[..., Any], function: Function, database: Any)
     source = step._database or database
     fits = is_async_source(source) == function.is_async
     is_transaction = step._branch["kind"] == "step" and not step._is_external
-    if not (is_transaction or function.takes_db):
+    if not (is_transaction or function.takes_db or step._isolation):
         # Django's models and a scoped session write to the database without `db`.
         is_used = step._database or isinstance(source, str) or is_scoped_session(source)
         return source if is_used and fits else None
     name = f"`{function.name}` of `{saga}`"
     if source is None:
-        cure = "declare it as `external`" if is_transaction else "remove its parameter `db`"
+        unused = "its parameter `db`" if function.takes_db else "its `isolation`"
+        cure = "declare it as `external`" if is_transaction else f"remove {unused}"
         raise ValueError(f"{name} needs a database: pass `database=` to the worker, or {cure}")
     if not fits:
         wanted = "`def`" if function.is_async else "`async def`"

@@ -12,6 +12,7 @@ from ._answers import NOT_STORED, with_length
 from ._keys import Keys, broken, too_long
 from ._rule import Rule
 from ._run import Run
+from ._user import UserId
 
 if TYPE_CHECKING:
     from ..client import AsyncHandfast
@@ -27,6 +28,10 @@ class AsgiMiddleware:
 
     `service` separates the keys of services that share a node. The first rule that applies counts.
 
+    `user(scope)` returns the id of the authenticated user, which then alone tells callers apart,
+    or `None` to leave that to the rule's `caller`. It must not read the body. The routes in
+    `exempt`, such as `"POST /login"`, pass untouched.
+
     With `handle_errors`, which the client's edition turns on, a `LockHeld` or `Busy` that the
     application does not handle gets 409 or 429, so that a retry under the same key can work.
     """
@@ -38,14 +43,16 @@ class AsgiMiddleware:
         service: str,
         rules: Sequence[Rule] = (),
         *,
+        user: Callable[[Message], UserId | Awaitable[UserId]] | None = None,
+        exempt: Sequence[str] = (),
         handle_errors: bool | None = None,
     ) -> None:
-        self._app, self._keys = app, Keys(hf._link, service, rules, handle_errors)
+        self._app, self._keys = app, Keys(hf._link, service, rules, handle_errors, user, exempt)
         # A loop holds its tasks only weakly.
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
-        way = await self._keys.way(of_asgi(scope)) if scope["type"] == "http" else None
+        way = await self._keys.way(of_asgi(scope), scope) if scope["type"] == "http" else None
         if way is None:
             return await self._app(scope, receive, send)
         if isinstance(way, Response):
@@ -60,7 +67,7 @@ class AsgiMiddleware:
         await asyncio.shield(task)
 
     async def _exchange(self, rule: Rule, scope: Message, body: bytes, send: Send) -> None:
-        run = await self._keys.begin(rule, of_asgi(scope, body))
+        run = await self._keys.begin(rule, of_asgi(scope, body), scope)
         if isinstance(run, Response):
             return await _send(send, run)
         recorder = _Recorder(rule, run, body, send, self._keys.handles_errors)

@@ -87,6 +87,11 @@ def caller(rule: Rule, request: Request) -> str | None:
     return _digest(data) if data else None
 
 
+def of_user(id: str) -> str:
+    """The data of a `caller` begin with 0 or 1, so no headers can stand for a user."""
+    return _digest(b"\x02" + sized(id.encode()))
+
+
 def _content_type(request: Request) -> tuple[str, str]:
     types = [] if request.values("content-encoding") else request.values("content-type")
     kind, _, parameters = (types[0] if types else "").partition(";")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import time
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 from urllib.parse import unquote
 
@@ -17,10 +17,11 @@ from .._link.lease_renewal import may_pass
 from .._link.node_calls import Link, escape, present, wait_millis
 from ..errors import BadRequest, HandfastError, ProblemError, Unknown
 from ._answers import accepted, refusal, replayed
-from ._fingerprint import caller, fingerprint, of_route
+from ._fingerprint import caller, fingerprint, of_route, of_user
 from ._rule import Rule
 from ._run import KEEP_TRYING, Run, log
 from ._unhandled import watch_frameworks
+from ._user import user_id
 
 _SAFE = ("GET", "HEAD", "OPTIONS", "TRACE", "CONNECT")
 _POLLED = re.compile(r"/\.handfast/keys/([^/]+)/([A-Z]+)(/.*)")
@@ -53,7 +54,13 @@ class Keys:
     """The keys of one service at a node."""
 
     def __init__(
-        self, link: Link, service: str, rules: Sequence[Rule], handle_errors: bool | None = None
+        self,
+        link: Link,
+        service: str,
+        rules: Sequence[Rule],
+        handle_errors: bool | None = None,
+        user: Callable[[Any], object] | None = None,
+        exempt: Sequence[str] = (),
     ) -> None:
         if not re.fullmatch(r"[!-~]{1,200}", service):
             raise ValueError("`service` must be 1 to 200 of visible ASCII, without spaces")
@@ -61,6 +68,9 @@ class Keys:
             for earlier in rules[:at]:
                 rule.check_after(earlier)
         self._link, self._service, self._rules = link, service, [*rules, Rule()]
+        if isinstance(exempt, str) or not all(exempt):
+            raise ValueError('`exempt` is a list of routes: write `exempt=["POST /login"]`')
+        self._user, self._exempt = user, [Rule(route=route) for route in exempt]
         self._lost: set[str] = set()
         self.handles_errors = (
             link.defaults.handle_errors if handle_errors is None else handle_errors
@@ -74,11 +84,17 @@ class Keys:
     def _path(self, key: str) -> str:
         return f"/v1/keys/{escape(self._service)}/{escape(key)}:begin"
 
-    async def way(self, head: Request) -> Rule | Response | None:
+    async def _caller(self, rule: Rule, request: Request, environ_or_scope: Any) -> str | None:
+        id = await user_id(self._user, environ_or_scope)
+        return caller(rule, request) if id is None else of_user(id)
+
+    async def way(self, head: Request, environ_or_scope: Any) -> Rule | Response | None:
         """The rule under which a request runs once, or its response. `None` lets it pass."""
         if head.method in ("GET", "HEAD") and (polled := _POLLED.fullmatch(head.path)):
-            return await self._poll(head, unquote(polled[1]), polled[2], polled[3])
-        if head.method in _SAFE:
+            return await self._poll(
+                head, environ_or_scope, unquote(polled[1]), polled[2], polled[3]
+            )
+        if head.method in _SAFE or any(one.applies(head.method, head.path) for one in self._exempt):
             return None
         rule = self._rule(head.method, head.path)
         if head.values(rule.key_header.lower()):
@@ -88,13 +104,15 @@ class Keys:
         detail = f"This operation is idempotent and it requires correct usage of {rule.key_header}."
         return refusal(rule, "key_missing", detail)
 
-    async def begin(self, rule: Rule, request: Request) -> Run | Response | None:
+    async def begin(
+        self, rule: Rule, request: Request, environ_or_scope: Any
+    ) -> Run | Response | None:
         """The run of a request, or its response. `None` lets it run without the node."""
         try:
             key = idempotency_key(request.headers, rule.key_header.lower())
         except BadCall as bad:
             return refusal(rule, "key_invalid", str(bad))
-        who = caller(rule, request)
+        who = await self._caller(rule, request, environ_or_scope)
         if who is None and rule.caller_required:
             detail = f"The request has none of these: {', '.join(rule.caller)}."
             return refusal(rule, "caller_missing", detail)
@@ -136,12 +154,15 @@ class Keys:
                 if error.code != "key_running" or was_last or wait <= 0:
                     raise
 
-    async def _poll(self, head: Request, key: str, method: str, path: str) -> Response:
+    async def _poll(
+        self, head: Request, environ_or_scope: Any, key: str, method: str, path: str
+    ) -> Response:
         rule = self._rule(method, path)
         # Nobody was given this address. It must not show answers to who only knows their keys.
         if rule.if_running != "accept":
             return _refuse(rule, "no_such_key")
-        look = present(fingerprint=of_route(method, path), caller=caller(rule, head), look=True)
+        who = await self._caller(rule, head, environ_or_scope)
+        look = present(fingerprint=of_route(method, path), caller=who, look=True)
         try:
             return replayed(rule, await self._ask(key, look))
         except (HandfastError, Unknown) as error:

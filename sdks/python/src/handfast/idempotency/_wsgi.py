@@ -13,6 +13,7 @@ from ._answers import NOT_STORED, with_length
 from ._keys import Keys, broken, too_long
 from ._rule import Rule
 from ._run import Run, log
+from ._user import UserId
 
 if TYPE_CHECKING:
     from ..client import Handfast
@@ -27,6 +28,10 @@ class WsgiMiddleware:
 
     `service` separates the keys of services that share a node. The first rule that applies counts.
 
+    `user(environ)` returns the id of the authenticated user, which then alone tells callers apart,
+    or `None` to leave that to the rule's `caller`. It must not read the body. The routes in
+    `exempt`, such as `"POST /login"`, pass untouched.
+
     With `handle_errors`, which the client's edition turns on, a `LockHeld` or `Busy` that the
     application does not handle gets 409 or 429, so that a retry under the same key can work.
     """
@@ -38,12 +43,14 @@ class WsgiMiddleware:
         service: str,
         rules: Sequence[Rule] = (),
         *,
+        user: Callable[[Environ], UserId] | None = None,
+        exempt: Sequence[str] = (),
         handle_errors: bool | None = None,
     ) -> None:
-        self._app, self._keys = app, Keys(hf._link, service, rules, handle_errors)
+        self._app, self._keys = app, Keys(hf._link, service, rules, handle_errors, user, exempt)
 
     def __call__(self, environ: Environ, start: Start) -> Iterable[bytes]:
-        way = block(self._keys.way(of_wsgi(environ)))
+        way = block(self._keys.way(of_wsgi(environ), environ))
         if way is None:
             return self._app(environ, start)
         if isinstance(way, Response):
@@ -51,7 +58,7 @@ class WsgiMiddleware:
         body = _read(way, environ)
         if isinstance(body, Response):
             return _send(start, body)
-        run = block(self._keys.begin(way, of_wsgi(environ, body)))
+        run = block(self._keys.begin(way, of_wsgi(environ, body), environ))
         if isinstance(run, Response):
             return _send(start, run)
         environ.update({"wsgi.input": io.BytesIO(body), "handfast.run": run})
