@@ -25,7 +25,7 @@ declare function tell(gid: string, why: string): Promise<void>;
 export function formsExample(): AnySaga {
   const Cart = z.object({ skus: z.array(z.string()) });
   const cart = step
-    .saga("cart", { version: 1, edition: 2027, resource: "shop", input: Cart, deadline: "1h" })
+    .saga("cart", { version: 1, edition: 2027, resource: "shop", input: Cart, deadline: "7d" })
     .transaction("stock", {
       for_each: "input.skus",
       do: ({ item, db }) => reserve(db, item),

@@ -46,7 +46,14 @@ export async function fenceExample(): Promise<void> {
 export async function keysExample(): Promise<void> {
   const rules = [{ route: "POST /payments", keyRequired: true }];
   app.use(express.json({ verify: keepBody }));
-  app.use(idempotency(hf, { service: "payments", rules }));
+  app.use(
+    idempotency(hf, {
+      service: "payments",
+      rules,
+      user: (request: express.Request & { user?: { id: string } }) => request.user?.id,
+      exempt: ["POST /login"],
+    }),
+  );
   app.post("/payments", async (request, response) => {
     const charge = await runOf(request)?.step("charge", (key) => chargeCard(request.body, key));
     response.status(201).json({ charge });

@@ -11,6 +11,11 @@ import type { Opening } from "./session/table-locks.js";
 
 export type { Dialect };
 
+export const ISOLATION_LEVELS = ["read committed", "repeatable read", "serializable"] as const;
+
+/** The isolation level of a local transaction. */
+export type IsolationLevel = (typeof ISOLATION_LEVELS)[number];
+
 /** A client of node-postgres, or a connection of `mysql2/promise`. */
 export interface Connection {
   query(sql: string): Promise<unknown>;
@@ -185,9 +190,17 @@ export function localTransaction<P extends Pool, T>(
   pool: P,
   work: (db: ConnectionOf<P>) => Promise<T>,
 ): Promise<T> {
+  return transactionAt(undefined, pool, work);
+}
+
+function transactionAt<P extends Pool, T>(
+  level: IsolationLevel | undefined,
+  pool: P,
+  work: (db: ConnectionOf<P>) => Promise<T>,
+): Promise<T> {
   return borrow(pool, async (db, discard) => {
     try {
-      await db.query("BEGIN");
+      for (const statement of beginStatements(dialectOf(db), level)) await db.query(statement);
       const result = await work(db);
       await commit(db);
       return result;
@@ -198,12 +211,20 @@ export function localTransaction<P extends Pool, T>(
   });
 }
 
+function beginStatements(dialect: Dialect, level: IsolationLevel | undefined): string[] {
+  if (!level) return ["BEGIN"];
+  if (dialect === "postgres") return [`BEGIN ISOLATION LEVEL ${level}`];
+  // This sets the level of the next transaction only, so the pool's connection keeps its own.
+  return [`SET TRANSACTION ISOLATION LEVEL ${level}`, "BEGIN"];
+}
+
 /** As {@link localTransaction}, but it really commits, also inside a block. */
 export function transaction<P extends Pool, T>(
   pool: P,
   work: (db: ConnectionOf<P>) => Promise<T>,
+  level?: IsolationLevel,
 ): Promise<T> {
-  return outsideTransaction(() => localTransaction(pool, work));
+  return outsideTransaction(() => transactionAt(level, pool, work));
 }
 
 /** Runs the statements that create one of Handfast's tables. */
@@ -214,6 +235,25 @@ export async function install(pool: Pool, schema: readonly string[]): Promise<vo
     if (dialectOf(db) === "postgres") {
       await db.query("SELECT pg_advisory_xact_lock(hashtext('handfast_install'))");
     }
-    for (const statement of schema) await db.query(statement);
+    await createMissing(db, schema);
   });
+}
+
+const EXISTS = {
+  // A table further along the search path may be another tenant's, so it counts only for a user
+  // who cannot create one.
+  postgres: `SELECT 1 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    WHERE c.oid = to_regclass($1)
+    AND (n.nspname = current_schema() OR NOT has_schema_privilege(current_schema(), 'CREATE'))`,
+  mysql:
+    "SELECT 1 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = ?",
+};
+
+/** Skips each table or index that exists, because even `IF NOT EXISTS` needs the right to create. */
+export async function createMissing(db: Connection, schema: readonly string[]): Promise<void> {
+  for (const statement of schema) {
+    const [, name] = /^CREATE \w+ IF NOT EXISTS (\w+)/.exec(statement) ?? [];
+    const exists = name && (await execute(db, EXISTS[dialectOf(db)], [name])).rows.length > 0;
+    if (!exists) await db.query(statement);
+  }
 }

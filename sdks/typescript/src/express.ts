@@ -46,13 +46,17 @@ export function steps<P extends Pool>(options: StepOptions<P>): Steps<P, Request
 }
 
 /** Middleware that runs what follows it once for each idempotency key. */
-export function idempotency(hf: Handfast, options: KeyOptions): Handler {
+export function idempotency<R extends IncomingMessage = IncomingMessage>(
+  hf: Handfast,
+  options: KeyOptions<R>,
+): Handler {
   const keys = new Keys(hf, options);
   const handleErrorsOf = lastErrorHandler(errorHandler());
   return (request, response, next) => {
-    if (keys.handlesErrors) handleErrorsOf(request);
+    const received = incoming(request as R);
+    if (keys.handlesErrorsOf(received)) handleErrorsOf(request);
     const outgoing = new Outgoing(response);
-    const answer = keys.answer(incoming(request), () => outgoing.capture(next));
+    const answer = keys.answer(received, () => outgoing.capture(next));
     if (answer) answer.then((answered) => outgoing.send(answered)).catch(next);
     else next();
   };

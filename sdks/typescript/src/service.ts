@@ -7,7 +7,7 @@ export { BarrierError } from "./barrier.js";
 export { BadCall, type CallKind, readCall, type ServiceCall, type WithUuidKey } from "./call.js";
 export type { CallHook, CallInfo } from "./handlers/call-hook.js";
 export { localTransaction } from "./database.js";
-export type { Connection, ConnectionOf, Pool } from "./database.js";
+export type { Connection, ConnectionOf, IsolationLevel, Pool } from "./database.js";
 export type { Edition } from "./edition.js";
 export * from "./events/index.js";
 export { createFenceTable, type Fence, FencedOff, guard, readFence } from "./fence.js";

@@ -29,21 +29,22 @@ export function steps<P extends Pool>(options: StepOptions<P>): Steps<P, Request
 /** Wraps a handler, so that it runs once for each idempotency key. */
 export function idempotency<R extends Request, Rest extends unknown[]>(
   hf: Handfast,
-  options: KeyOptions,
+  options: KeyOptions<R>,
   handler: (request: R, ...rest: Rest) => Response | Promise<Response>,
 ): (request: R, ...rest: Rest) => Promise<Response> {
   const keys = new Keys(hf, options);
   return (request, ...rest) => {
+    const received = incoming(request);
     const work = async (): Promise<Response> => {
       try {
         return await handler(request, ...rest);
       } catch (error) {
-        const response = keys.handlesErrors ? errorResponse(error) : undefined;
+        const response = keys.handlesErrorsOf(received) ? errorResponse(error) : undefined;
         if (!response) throw error;
         return response;
       }
     };
-    return keys.answer(incoming(request), work) ?? work();
+    return keys.answer(received, work) ?? work();
   };
 }
 
@@ -65,7 +66,7 @@ export function joining<R extends Request, Rest extends unknown[]>(
     );
 }
 
-function incoming(request: Request): Incoming<Request> {
+function incoming<R extends Request>(request: R): Incoming<R> {
   return {
     request,
     method: request.method,

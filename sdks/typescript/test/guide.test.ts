@@ -3,7 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { saga, template } from "../src/index.js";
+import { z } from "zod";
+
+import { type AnySaga, saga, template } from "../src/index.js";
 import { startNode } from "../src/testing.js";
 
 class FakeProvider {
@@ -64,6 +66,57 @@ test("each run keeps its version", async () => {
   }
   await tuesdayWorker.stop();
   assert.deepEqual([...provider.insured], ["tuesday"]);
+});
+
+test("an old version keeps its own input type", async () => {
+  const declare = (version: number, input: z.ZodObject) =>
+    saga("booking", { version, edition: 2027, input }).external("hold", {
+      do: ({ input }) => input,
+      undo: () => undefined,
+    });
+  const SeatV1 = z.object({ seat: z.string() });
+  const SeatV2 = SeatV1.extend({ insured: z.boolean().optional() });
+  const first = declare(1, SeatV1);
+  const second = declare(2, SeatV2);
+
+  await using node = await startNode({ edition: 2027 });
+  await (await node.worker(first)).stop();
+  await assert.rejects(node.worker([declare(1, SeatV2), second]), {
+    code: "saga_version_taken",
+    message: /its own unchanged copy of that type/,
+  });
+  await node.worker([first, second]);
+  for (const [booking, input] of [
+    [first, { seat: "A1" }],
+    [second, { seat: "A2", insured: true }],
+  ] as const) {
+    assert.deepEqual((await node.client.saga(booking, { input })).output("hold"), input);
+  }
+});
+
+test("an old parent keeps starting its old child", async () => {
+  const work = { do: () => undefined, undo: () => undefined };
+  const declareShipping = (version: number) =>
+    saga("shipping", { version, edition: 2027 }).external("post", work);
+  const declareOrder = (version: number, shipping: AnySaga) =>
+    saga("order", { version, edition: 2027 })
+      .external("charge", work)
+      .startSaga("ship", shipping, { gid: template("ship-{{gid}}"), input: {} });
+  const [shippingV1, shippingV2] = [declareShipping(1), declareShipping(2)];
+  const [orderV1, orderV2] = [declareOrder(1, shippingV1), declareOrder(2, shippingV2)];
+
+  await using node = await startNode({ edition: 2027 });
+  await (await node.worker([shippingV1, orderV1])).stop();
+  await assert.rejects(node.worker([shippingV1, shippingV2, declareOrder(1, shippingV2)]), {
+    code: "saga_version_taken",
+    message: /keep starting the old one/,
+  });
+  await node.worker([shippingV1, shippingV2, orderV1, orderV2]);
+  for (const [index, order] of [orderV1, orderV2].entries()) {
+    await node.settle((await node.client.startSaga(order, { gid: `o${index}`, input: {} })).gid);
+    const shipped = await node.settle(`ship-o${index}`);
+    assert.deepEqual([shipped.saga, shipped.state], [`shipping@${index + 1}`, "committed"]);
+  }
 });
 
 test("the options in the guide's tables", async () => {

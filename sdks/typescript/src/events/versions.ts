@@ -11,6 +11,7 @@ import {
   commit,
   type Connection,
   type ConnectionOf,
+  createMissing,
   dialectOf,
   execute,
   type Pool,
@@ -92,7 +93,7 @@ export class Versions<P extends Pool> {
   open(create: (db: ConnectionOf<P>) => unknown): Promise<Row> {
     const { name, version, tables } = this.own;
     return this.within(true, async (db) => {
-      await this.#run(db, "schema");
+      await createMissing(db, PROJECTION[dialectOf(db)].schema);
       const all = await this.#others(db);
       if (!all.some((row) => row.name === name && row.version === version)) {
         // In MySQL, a crash may have left them.

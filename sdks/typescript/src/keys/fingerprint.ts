@@ -74,6 +74,13 @@ export function callerOf(rule: Rule, headers: Headers): string | undefined {
   return isKnown ? named(digest) : undefined;
 }
 
+/** The caller for an authenticated user. No digest of {@link callerOf} begins with this byte. */
+export function callerOfUser(id: string): string {
+  const digest = sha256("").update(Uint8Array.of(2));
+  add(digest, id);
+  return named(digest);
+}
+
 /** Adds some bytes and their length, so that it is clear where they end. */
 export function add(digest: Hash, bytes: Uint8Array | string): void {
   const length = Buffer.alloc(8);

@@ -6,10 +6,10 @@ import { messageOf, ProblemError } from "../errors.js";
 import { BadBody, type Incoming } from "../handlers/incoming.js";
 import { hasCode } from "../link/retry.js";
 import type * as wire from "../wire.js";
-import { callerOf, fingerprint, ofRoute, splitPath } from "./fingerprint.js";
+import { callerOf, callerOfUser, fingerprint, ofRoute, splitPath } from "./fingerprint.js";
 import { refuse } from "./refusal.js";
 import { relay } from "./relay.js";
-import { compile, decoded, type KeyRule, type Rule } from "./rule.js";
+import { compile, compileExempt, decoded, type KeyRule, type Rule } from "./rule.js";
 import { isRefusal, type KeyRun, Run, Store } from "./run.js";
 import { endOf, replay } from "./stored.js";
 
@@ -20,12 +20,22 @@ const BROKE_OFF = "An earlier run of this request broke off.";
 const NO_REQUEST = "It was never sent, it may be tried again, or its answer has expired.";
 const AWAY = "Their store does not answer. The request did not run.";
 
-/** The settings of the middleware. */
-export interface KeyOptions {
+/** The id of an authenticated user. `undefined`, `null` and an empty text mean that there is none. */
+type UserId = string | number | bigint | null | undefined;
+
+/** The settings of the middleware. `R` is the framework's request. */
+export interface KeyOptions<R = object> {
   /** The name of your service. Services with different names can share a node. */
   readonly service: string;
   /** The first rule whose route matches applies. Without one, the defaults apply. */
   readonly rules?: readonly KeyRule[];
+  /**
+   * Returns the id of the request's authenticated user. That id alone then tells callers apart, so a
+   * retry with a renewed token gets the stored response. Without an id, the rule's `caller` applies.
+   */
+  readonly user?: (request: R) => UserId | Promise<UserId>;
+  /** Routes that pass untouched, such as `POST /login`. They are written like a rule's `route`. */
+  readonly exempt?: readonly string[];
   /** Gets the errors of the node and of handlers that threw. Default: `console.error`. */
   readonly onError?: (error: unknown) => void;
   /**
@@ -43,40 +53,62 @@ export function runOf(request: object): KeyRun | undefined {
 }
 
 /** The middleware, for any framework. */
-export class Keys {
-  /** The option `errorHandler`, which each framework implements in its own way. */
-  readonly handlesErrors: boolean;
+export class Keys<R extends object = object> {
+  readonly #hasErrorHandler: boolean;
+  readonly #user: KeyOptions<R>["user"];
+  readonly #isExempt: (method: string, path: string) => boolean;
   readonly #store: Store;
   readonly #ruleOf: (method: string, path: string) => Rule;
 
-  constructor(hf: Handfast, { service, rules = [], onError, errorHandler }: KeyOptions) {
-    this.handlesErrors = errorHandler ?? hf.transport.defaults.errorHandler;
+  constructor(hf: Handfast, options: KeyOptions<R>) {
+    const { service, rules = [], user, exempt = [], onError, errorHandler } = options;
+    if (user !== undefined && typeof user !== "function") {
+      throw new TypeError("`user` must be a function that returns the id of a request's user");
+    }
+    this.#user = user;
+    this.#isExempt = compileExempt(exempt);
+    this.#hasErrorHandler = errorHandler ?? hf.transport.defaults.errorHandler;
     const log = (error: unknown): void => console.error("handfast: idempotency keys:", error);
     this.#store = new Store(hf.transport, service, onError ?? log);
     this.#ruleOf = compile(rules);
   }
 
+  /** Whether the option `errorHandler` applies, which each framework implements in its own way. */
+  handlesErrorsOf({ method, path }: Incoming): boolean {
+    return this.#hasErrorHandler && !this.#isExempt(method, splitPath(path)[0]);
+  }
+
   /** The response to a request, for which `work` may be called. `undefined` if it just passes. */
-  answer(incoming: Incoming, work: () => Promise<Response>): Promise<Response> | undefined {
+  answer(incoming: Incoming<R>, work: () => Promise<Response>): Promise<Response> | undefined {
     const { method, headers } = incoming;
     const [path] = splitPath(incoming.path);
     const [, key, polledMethod = "", polledPath = ""] = POLL.exec(path) ?? [];
     if (key !== undefined && ["GET", "HEAD"].includes(method)) {
-      return this.#poll(decoded(key), polledMethod, polledPath, headers);
+      return this.#poll(decoded(key), polledMethod, polledPath, incoming);
     }
-    if (SAFE.includes(method)) return undefined;
+    if (SAFE.includes(method) || this.#isExempt(method, path)) return undefined;
     const rule = this.#ruleOf(method, path);
     if (headers.has(rule.keyHeader)) return this.#exchange(rule, incoming, work);
     const detail = "This operation is idempotent and it requires correct usage of Idempotency-Key.";
     return rule.keyRequired ? Promise.resolve(refuse(rule, "key_missing", detail)) : undefined;
   }
 
+  async #callerOf(rule: Rule, { request, headers }: Incoming<R>): Promise<string | undefined> {
+    const id = (await this.#user?.(request)) ?? "";
+    if (id === "") return callerOf(rule, headers);
+    // As text, an object or NaN would make one caller of all users.
+    if (typeof id !== "string" && typeof id !== "bigint" && !Number.isSafeInteger(id)) {
+      throw new TypeError("`user` has returned no id: return a text, a whole number or undefined");
+    }
+    return callerOfUser(String(id));
+  }
+
   async #exchange(
     rule: Rule,
-    incoming: Incoming,
+    incoming: Incoming<R>,
     work: () => Promise<Response>,
   ): Promise<Response> {
-    const asked = await read(rule, incoming);
+    const asked = await read(rule, incoming, await this.#callerOf(rule, incoming));
     if (asked instanceof Response) return asked;
     let begun: wire.BegunKey;
     try {
@@ -119,14 +151,14 @@ export class Keys {
     key: string | undefined,
     method: string,
     path: string,
-    headers: Headers,
+    incoming: Incoming<R>,
   ): Promise<Response> {
     const rule = this.#ruleOf(method, path);
     // Nobody was given this address, so it must not show responses to who only knows their keys.
     if (rule.ifRunning !== "accept" || !key) return refuse(rule, "no_such_key", NO_REQUEST);
     const look = {
       fingerprint: ofRoute(method, path),
-      caller: callerOf(rule, headers),
+      caller: await this.#callerOf(rule, incoming),
       look: true,
     };
     try {
@@ -148,10 +180,13 @@ interface Asked {
 }
 
 /** Reads a request to its end, so that a caller that disconnects before has begun nothing. */
-async function read(rule: Rule, incoming: Incoming): Promise<Asked | Response> {
+async function read(
+  rule: Rule,
+  incoming: Incoming,
+  caller: string | undefined,
+): Promise<Asked | Response> {
   try {
     const key = readKey(incoming.headers, rule.keyHeader);
-    const caller = callerOf(rule, incoming.headers);
     if (caller === undefined && rule.callerRequired) {
       const detail = `The request has none of these: ${rule.caller.join(", ")}.`;
       return refuse(rule, "caller_missing", detail);

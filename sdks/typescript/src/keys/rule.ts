@@ -92,10 +92,23 @@ export function compile(given: readonly KeyRule[]): (method: string, path: strin
       throw bad(rule, "route", `it never applies, because ${name(earlier)} comes first`);
     }
   }
-  return (method, path) =>
-    rules.find(
-      (rule) => (rule.method ?? method) === method && (!rule.parts || fits(rule.parts, path)),
-    ) ?? fallback;
+  return (method, path) => rules.find((rule) => applies(rule, method, path)) ?? fallback;
+}
+
+/** Checks the exempt routes, and returns the function that tells whether a request has one. */
+export function compileExempt(
+  routes: readonly string[],
+): (method: string, path: string) => boolean {
+  const isRoute = (route: unknown) => typeof route === "string" && route.trim() !== "";
+  if (!Array.isArray(routes) || !routes.every(isRoute)) {
+    throw new TypeError('`exempt` must be a list of routes, such as ["POST /login"]');
+  }
+  const rules = routes.map((route: string) => check({ route }));
+  return (method, path) => rules.some((rule) => applies(rule, method, path));
+}
+
+function applies(rule: Rule, method: string, path: string): boolean {
+  return (rule.method ?? method) === method && (!rule.parts || fits(rule.parts, path));
 }
 
 /** The segments of a path in lower case, however many slashes are around them. */

@@ -1,7 +1,7 @@
 /** A saga in code without its types: checks what is declared, and builds the definition. */
 
 import { type ServiceCall, textKeyOf, uuidKeyOf } from "../call.js";
-import type { Pool } from "../database.js";
+import { ISOLATION_LEVELS, type IsolationLevel, type Pool } from "../database.js";
 import { type Defaults, defaultsOf } from "../edition.js";
 import { msOf } from "../fields/durations.js";
 import { mayTakeOutput, outputForNothing, readsOnlyOtherFields } from "../frozen/index.js";
@@ -34,9 +34,9 @@ const CONCURRENCY_MAX = 4096;
 const QUEUE_CONCURRENCY_MAX = 10_000;
 
 /** A function branch as its user has written it. */
-export type Declared = Pick<Served, "do" | "undo" | "concurrency"> &
+export type Declared = Pick<Served, "do" | "undo" | "concurrency" | "isolation"> &
   Exhaustion &
-  Omit<Branch, "name" | "do" | "undo"> &
+  Omit<Branch, "name" | "do" | "undo" | "isolation"> &
   Timeout &
   UndoTimeout & { needs?: readonly string[] };
 
@@ -164,8 +164,16 @@ export class Declaration {
   addFunction(name: string, kind: Served["kind"], declared: Declared): void {
     // A spread leaves out the methods of a class.
     const whole = { ...declared, do: declared.do, undo: declared.undo, needs: declared.needs };
-    const { do: work, undo, needs = [], concurrency, ...fields } = this.#withTimeouts(name, whole);
+    const {
+      do: work,
+      undo,
+      needs = [],
+      concurrency,
+      isolation,
+      ...fields
+    } = this.#withTimeouts(name, whole);
     if (concurrency !== undefined) this.#checkConcurrency(name, concurrency);
+    if (isolation !== undefined) this.#checkIsolation(name, kind, isolation);
     if (typeof work !== "function" || !["function", "undefined"].includes(typeof undo)) {
       throw this.#mistake(`\`do\` and \`undo\` of \`${name}\` must be functions`);
     }
@@ -195,6 +203,7 @@ export class Declaration {
       declared,
       checksInput,
       concurrency,
+      isolation,
       faults: {},
     });
   }
@@ -260,6 +269,17 @@ export class Declaration {
     }
     if (!Number.isInteger(limit) || limit < 1 || limit > CONCURRENCY_MAX) {
       throw this.#mistake(`${field} must be a whole number from 1 to ${CONCURRENCY_MAX}`);
+    }
+  }
+
+  #checkIsolation(name: string, kind: Served["kind"], level: IsolationLevel): void {
+    const field = `\`isolation\` of \`${name}\``;
+    if (kind === "external") {
+      const cure = "remove it, or make the step a `transaction`";
+      throw this.#mistake(`${field} has no effect, because the step has no transaction: ${cure}`);
+    }
+    if (!ISOLATION_LEVELS.includes(level)) {
+      throw this.#mistake(`${field} must be one of "${ISOLATION_LEVELS.join('", "')}"`);
     }
   }
 

@@ -19,6 +19,9 @@ import { isOmitted, omittedMessage, readFixed, readOutput } from "./values.js";
 
 const FUNCTION_NAME_BYTES_MAX = 128;
 const NO_LATER = "a saga's function cannot return `LATER`: add a wait for a signal after its step";
+const REFUSED_AFTER_CONFLICT =
+  "the function has refused after a serialization failure or deadlock, which another attempt may " +
+  "not meet, so the refusal does not count: let such errors pass through your `catch`";
 
 /** The body of a call. */
 export interface CallBody {
@@ -86,33 +89,42 @@ export async function invokeBehindBarrier(
   if (step.enforcesLocks) block.enforceLocks();
   let ending: Ending = "aborted";
   let refusal: Error | undefined;
+  const { isolation } = step.served;
   // A delivery can have other effects, so its work counts if it returns.
   const rollsBackAt = step.served.kind === "transaction" ? step.signal : undefined;
   const joined = (db: Connection, work: (more: object) => unknown) =>
     confine(db, async (confined, shared) => {
       shared.onForbidden = shared.onLateWork = (error) => (refusal ??= error);
+      shared.level = isolation;
       block.capture(pool, () => Promise.resolve(shared));
       watchOtherPools(block, pool);
       // The queries of Prisma and Drizzle start only when they are awaited.
       const running = () => block.run(async () => await work({ db: confined }));
-      const value = await untilAborted(running, rollsBackAt);
+      const value = await untilAborted(running, rollsBackAt).catch((cause: unknown) => {
+        const isDoubtful = isolation && shared.hasConflict && cause instanceof Refusal;
+        throw isDoubtful ? new UsageError(REFUSED_AFTER_CONFLICT, { cause }) : cause;
+      });
       await block.runBeforeCommit();
       return value;
     });
   // They tell the transactions of concurrent tasks from nested ones.
   const stopTrails = followTrails();
   try {
-    const settled = await transaction(source, async (db) => {
-      const settled = await barrier.run(db, step.call, (output) =>
-        invoke(step, kind, output && decode(output), (work) => joined(db, work)),
-      );
-      if (settled.result !== "done") return settled;
-      // The function has caught the error, or has not awaited the statement.
-      if (refusal) throw refusal;
-      if (!settled.repeated) rollsBackAt?.throwIfAborted();
-      ending = "unknown";
-      return settled;
-    });
+    const settled = await transaction(
+      source,
+      async (db) => {
+        const settled = await barrier.run(db, step.call, (output) =>
+          invoke(step, kind, output && decode(output), (work) => joined(db, work)),
+        );
+        if (settled.result !== "done") return settled;
+        // The function has caught the error, or has not awaited the statement.
+        if (refusal) throw refusal;
+        if (!settled.repeated) rollsBackAt?.throwIfAborted();
+        ending = "unknown";
+        return settled;
+      },
+      isolation,
+    );
     if (settled.result === "done") ending = "committed";
     return settled;
   } finally {

@@ -12,6 +12,7 @@ import type { Declaration } from "./declaration.js";
 import { outdatedDefaults } from "./defaults.js";
 import { isStandard } from "./schema.js";
 import { forgetDefaults } from "./start.js";
+import { explainVersionTaken } from "./version-taken.js";
 import { mentionEditions, warnAtStart } from "./warnings.js";
 
 const GIDS_MAX = 5;
@@ -169,10 +170,10 @@ async function sendDefinition(
     return await send(own);
   } catch (error) {
     const isTaken = error instanceof ProblemError && error.code === "saga_version_taken";
-    if (!isTaken || !isStandard(saga.settings.input ?? {})) throw error;
+    if (!isTaken || !isStandard(saga.settings.input ?? {})) throw explainVersionTaken(error);
     const { input } = await read(transport, own.name, own.version);
     const outdated = outdatedDefaults(own.input, input);
-    if (!outdated) throw error;
+    if (!outdated) throw explainVersionTaken(error);
     const stored = await send({ ...own, input });
     for (const field of new Set(outdated)) {
       warn(

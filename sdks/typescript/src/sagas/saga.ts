@@ -11,6 +11,7 @@ import type {
   Exhaustion,
   FunctionDelivery,
   FunctionStep,
+  Isolation,
   ListItem,
   OutputOf,
   SagaAttempt,
@@ -86,6 +87,7 @@ export class Saga<Db, S, Outputs> implements AnySaga<S, Outputs> {
   >(
     name: Name,
     step: Shape<Each, If, Continue> &
+      Isolation &
       FunctionStep<Call<S, Outputs, Needs, Each> & WithDb<Db>, Needs, Returned, never>,
   ): Saga<Db, S, Outputs & Record<Name, Visible<OutputOf<Returned>, Each, If, Continue>>> {
     this.declaration.addFunction(name, "transaction", step as Declared);

@@ -1,6 +1,6 @@
 /** The declarations of a saga in code, and the types that flow from one branch to the next. */
 
-import type { Pool } from "../database.js";
+import type { IsolationLevel, Pool } from "../database.js";
 import type { Edition } from "../edition.js";
 import type { Branch, Templated } from "../fields/strings.js";
 import type { RetryLater } from "../handlers/retry-later.js";
@@ -141,6 +141,15 @@ export interface Concurrency {
   concurrency?: number;
 }
 
+/** The level of the function's database transaction. It is no part of the definition. */
+export interface Isolation {
+  /**
+   * Applies to `do` and `undo`. After a serialization failure or deadlock, the attempt fails and is
+   * retried. Default: the level of the pool's connections.
+   */
+  isolation?: IsolationLevel;
+}
+
 /** A step that is a function. `Call` is what it gets, and `Lost` its output if none is known. */
 export interface FunctionStep<Call, Needs, Returned, Lost>
   extends
@@ -161,6 +170,7 @@ export interface FunctionStep<Call, Needs, Returned, Lost>
 export interface FunctionDelivery<Call, Needs, Each>
   extends
     Timeout,
+    Isolation,
     Limit,
     Concurrency,
     Pick<Branch, Common | "if" | "delay" | "delay_ms" | "until" | "order_key"> {
@@ -191,7 +201,7 @@ export interface Fault {
 }
 
 /** A function branch, as it is served. */
-export interface Served extends Concurrency {
+export interface Served extends Concurrency, Isolation {
   readonly kind: "transaction" | "external" | "delivery";
   readonly needs: readonly string[];
   readonly do: (call: never) => unknown;

@@ -400,7 +400,8 @@ export class SharedConnection {
     if (wanted === undefined) return;
     const shown = this.level ?? (await this.#shownLevel());
     if (LEVELS.slice(LEVELS.indexOf(wanted)).some((level) => shown.includes(level))) return;
-    const cure = `make it the default of ${this.level ? "the ORM" : "the pool's connections"}`;
+    const owner = this.level ? "the ORM" : "the pool's connections";
+    const cure = `make it the default of ${owner}, or the \`isolation\` of a saga's step`;
     throw new Error(`the transaction has begun with a weaker level than ${wanted}: ${cure}`);
   }
 

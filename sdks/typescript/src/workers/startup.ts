@@ -45,6 +45,11 @@ export function checkSagas(sagas: readonly AnySaga[]): WorkerSagas {
       const cure = "give the saga a `pool`, or make the step `external`";
       throw mistake(`has the transaction step \`${step}\`, which needs a database: ${cure}`);
     }
+    const [isolated] = [...saga.functions].find(([, { isolation }]) => isolation) ?? [];
+    if (isolated !== undefined && !saga.pool) {
+      const cure = "give the saga a `pool`, or remove the option";
+      throw mistake(`has \`isolation\` on \`${isolated}\`, which needs a database: ${cure}`);
+    }
     addVersion(byLabel, saga);
     for (const [name, { concurrency }] of saga.functions) {
       if (concurrency !== undefined) stepLimits.set(`${saga.label}/${name}`, concurrency);
