@@ -2,6 +2,7 @@
 
 import { once } from "node:events";
 import type { AddressInfo } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import express from "express";
 import {
@@ -199,7 +200,14 @@ export async function code_work(hf: Handfast, command: Command): Promise<object>
     removeBarrierRowsAfterMs: command.remove_rows_after_ms,
     onError: () => undefined,
   };
-  worker = await hf.worker(declare(hf, command).sagas, options).start();
+  const starting = hf.worker(declare(hf, command).sagas, options);
+  // Without `startWithoutNode`, this SDK waits for the node where others fail.
+  const timeout = sleep(command.timeout_ms ?? 600_000, undefined, { ref: false });
+  worker = await Promise.race([starting.start(), timeout]);
+  if (!worker) {
+    await starting.stop({ graceMs: 0 });
+    throw new Error("the worker still waits for the node");
+  }
   return { working: true };
 }
 

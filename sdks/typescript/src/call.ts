@@ -24,6 +24,11 @@ export interface ServiceCall extends Readonly<Trace> {
   readonly attempt: number;
   /** The same in all attempts. Pass it on to services that take an idempotency key. */
   readonly key: string;
+  /**
+   * A UUID that a step's do and undo share, unlike `key`. Handlers and {@link readCall} always give
+   * it; a call that an older SDK has stored lacks it.
+   */
+  readonly uuidKey?: string;
   /** How long the run may wait before the branch gets its next call, if that is long. */
   readonly keepMs?: number;
 }
@@ -86,7 +91,7 @@ export function readKey(headers: Headers, name = "idempotency-key"): string {
 }
 
 /** Reads the call from the headers of a request. Throws {@link BadCall} if they are no call. */
-export function readCall(headers: Headers): ServiceCall & WithUuidKey {
+export function readCall(headers: Headers): ServiceCall {
   const gid = checkName("handfast-transaction", header(headers, "handfast-transaction"));
   const kind = KINDS.find((known) => known === header(headers, "handfast-call"));
   if (!kind) throw new BadCall("`handfast-call` must be do, undo, try, confirm, cancel or ask");
@@ -98,8 +103,9 @@ export function readCall(headers: Headers): ServiceCall & WithUuidKey {
     throw new BadCall("`handfast-attempt` must be a number from 1 to 4294967295");
   }
   const trace = readTrace((name) => headers.get(name));
-  const call = { gid, branch, kind, attempt, key: readKey(headers), ...trace };
-  return { ...withKeepMs(call, headers.get("handfast-keep-ms")), uuidKey: uuidKeyOf(call) };
+  const uuidKey = uuidKeyOf({ gid, branch });
+  const call = { gid, branch, kind, attempt, key: readKey(headers), uuidKey, ...trace };
+  return withKeepMs(call, headers.get("handfast-keep-ms"));
 }
 
 /** The call with the value of its header `Handfast-Keep-Ms`. */

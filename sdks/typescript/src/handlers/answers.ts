@@ -2,7 +2,7 @@
 
 import { BarrierError } from "./barrier-row.js";
 import type * as barrier from "../barrier.js";
-import { BadCall, type CallKind, readCall, type ServiceCall, type WithUuidKey } from "../call.js";
+import { BadCall, type CallKind, readCall, type ServiceCall } from "../call.js";
 import { UsageError } from "../errors.js";
 import { FencedOff } from "../fence.js";
 import { BadBody, type Incoming, type ProblemParts, problem } from "./incoming.js";
@@ -51,7 +51,7 @@ export type CallWork = (onFunction: OnFunction) => Promise<Response>;
 
 /** Checks a call, and returns its work. Only the check can reject the call, with `BadCall`. */
 export type CallCheck<R extends object> = (
-  call: ServiceCall & WithUuidKey,
+  call: ServiceCall,
   body: Uint8Array,
   incoming: Incoming<R>,
 ) => CallWork;
@@ -66,7 +66,7 @@ export function accepting<R extends object>(
 ): Answer<R> {
   const { bodyBytesMax = 2 << 20, onError = logFailure } = settings;
   return async (incoming) => {
-    let call: (ServiceCall & WithUuidKey) | undefined;
+    let call: ServiceCall | undefined;
     let work: CallWork | undefined;
     let functionName: string | undefined;
     try {

@@ -4,7 +4,7 @@ import { type Answer, type CallSettings, accepting, decode, respond } from "./an
 import { NOTHING } from "./barrier-row.js";
 import * as barrier from "../barrier.js";
 import type { CallHook } from "./call-hook.js";
-import { BadCall, type ServiceCall, type WithUuidKey } from "../call.js";
+import { BadCall, type ServiceCall } from "../call.js";
 import type { Handfast } from "../client.js";
 import type { ConnectionOf, Pool } from "../database.js";
 import { type Edition, defaultsOf } from "../edition.js";
@@ -58,7 +58,7 @@ export interface Steps<P extends Pool, R, H> {
    * With `fenced`, a do or try needs the header `Handfast-Fence`, and passes the fence first.
    */
   handler<Body = unknown>(
-    work: (step: Step<P, Body, R> & { readonly call: WithUuidKey }) => unknown,
+    work: (step: Step<P, Body, R>) => unknown,
     options?: { fenced?: boolean },
   ): H;
   /**

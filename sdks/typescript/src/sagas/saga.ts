@@ -11,7 +11,6 @@ import type {
   Exhaustion,
   FunctionDelivery,
   FunctionStep,
-  Isolation,
   ListItem,
   OutputOf,
   SagaAttempt,
@@ -87,7 +86,6 @@ export class Saga<Db, S, Outputs> implements AnySaga<S, Outputs> {
   >(
     name: Name,
     step: Shape<Each, If, Continue> &
-      Isolation &
       FunctionStep<Call<S, Outputs, Needs, Each> & WithDb<Db>, Needs, Returned, never>,
   ): Saga<Db, S, Outputs & Record<Name, Visible<OutputOf<Returned>, Each, If, Continue>>> {
     this.declaration.addFunction(name, "transaction", step as Declared);

@@ -144,8 +144,8 @@ export interface Concurrency {
 /** The level of the function's database transaction. It is no part of the definition. */
 export interface Isolation {
   /**
-   * Applies to `do` and `undo`. After a serialization failure or deadlock, the attempt fails and is
-   * retried. Default: the level of the pool's connections.
+   * After a serialization failure or deadlock, the attempt fails and is retried.
+   * Default: the level of the pool's connections.
    */
   isolation?: IsolationLevel;
 }
@@ -163,6 +163,8 @@ export interface FunctionStep<Call, Needs, Returned, Lost>
   needs?: readonly Needs[];
   /** Returns the output, or throws `Refusal`. After any other error, it is called again. */
   do: (call: Call) => Returned;
+  /** The level of `do` and `undo`. Only a transaction step has one, whose output is never lost. */
+  isolation?: [Lost] extends [never] ? Isolation["isolation"] : never;
   undo?: (call: Call & { readonly output: OutputOf<Returned> | Lost }) => unknown;
 }
 

@@ -35,7 +35,7 @@ test("a level is not stored, and is refused where it cannot apply", () => {
   assert.deepEqual(declare("serializable").definition(), declare().definition());
   assert.throws(() => declare("snapshot" as never), /must be one of "read committed"/);
   assert.throws(() => new Handfast().worker(declare("serializable")), /give the saga a `pool`/);
-  const external = { isolation: "serializable", do: () => 1 };
+  const external = { isolation: "serializable", do: () => 1 } as never;
   assert.throws(() => saga("s", { version: 1 }).external("a", external), /has no transaction/);
 });
 
