@@ -35,6 +35,7 @@
     <jackson2.version>2.23.0</jackson2.version>
     <jackson3.version>3.3.0</jackson3.version>
     <junit.version>5.14.5</junit.version>
+    <kotlin.version>2.4.21</kotlin.version>
     <mariadb.version>3.5.11</mariadb.version>
     <mybatis.version>3.5.19</mybatis.version>
     <mybatis-spring.version>3.0.5</mybatis-spring.version>

@@ -66,6 +66,11 @@
       <scope>test</scope>
     </dependency>
     <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-test</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
       <groupId>org.flywaydb</groupId>
       <artifactId>flyway-database-postgresql</artifactId>
       <scope>test</scope>
@@ -156,5 +161,14 @@
         <directory>../spring-boot-starter/src/test/resources</directory>
       </testResource>
     </testResources>
+    <plugins>
+      <plugin>
+        <artifactId>maven-compiler-plugin</artifactId>
+        <configuration>
+          <!-- Spring Boot 3 has the annotation of this slice in another package. -->
+          <testExcludes><testExclude>**/JpaSliceTest.java</testExclude></testExcludes>
+        </configuration>
+      </plugin>
+    </plugins>
   </build>
 </project>

@@ -4,6 +4,7 @@ import dev.handfast.internal.Edition;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
+import dev.handfast.internal.Timings;
 import dev.handfast.internal.Transport;
 import dev.handfast.internal.Wire;
 import dev.handfast.internal.jdbc.BorrowedConnection;
@@ -82,6 +83,16 @@ final class InternalAccess extends Internals {
   @Override
   public Edition edition(Handfast client) {
     return client.edition;
+  }
+
+  @Override
+  public Timings timings(Handfast client) {
+    return client.calls.timings;
+  }
+
+  @Override
+  public ProblemException withCure(ProblemException refusal, String cure) {
+    return new ProblemException(refusal, cure);
   }
 
   @Override

@@ -5,6 +5,7 @@ import dev.handfast.internal.Interrupts;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
+import dev.handfast.internal.Timings;
 import dev.handfast.internal.Transport;
 import dev.handfast.internal.Wire;
 import java.time.Duration;
@@ -23,6 +24,7 @@ final class NodeCalls {
   private static final Duration AFTER_INTERRUPT = Duration.ofSeconds(2);
 
   final Transport transport;
+  final Timings timings = new Timings();
   // How the gids begin that the client makes. It is empty until the node has refused one.
   private volatile String gidPrefix = "";
 

@@ -22,6 +22,13 @@ public final class ProblemException extends HandfastException {
     retryable = problem.flag(Wire.Problem.RETRYABLE);
   }
 
+  ProblemException(ProblemException refusal, String cure) {
+    super(withCure(refusal.getMessage(), cure), null);
+    status = refusal.status;
+    code = refusal.code;
+    retryable = refusal.retryable;
+  }
+
   /** Puts one full stop between the two, since a cause may or may not end with one. */
   static String withCure(String cause, String cure) {
     return cure.isEmpty() ? cause.strip() : cause.replaceFirst("\\.$", "") + ". " + cure;

@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import dev.handfast.Handfast;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.NodeWait;
+import dev.handfast.internal.Timings;
 import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -73,6 +74,22 @@ public abstract sealed class EventConsumer implements AutoCloseable permits Grou
     } catch (RuntimeException | Error e) {
       LOG.log(Level.ERROR, this + " has ended, and handles no more events", e);
       ofThisStart.completeExceptionally(e);
+    }
+  }
+
+  /** Runs the handler for one event, and reports its time. */
+  final void measure(String kind, String consumer, GroupWorker.Handler handler, StoredEvent event)
+      throws Exception {
+    long began = System.nanoTime();
+    String outcome = "failed";
+    try {
+      handler.handle(event);
+      outcome = "done";
+    } finally {
+      Internals.get()
+          .timings(client)
+          .record(
+              Timings.Kind.EVENT, began, "kind", kind, "consumer", consumer, "outcome", outcome);
     }
   }
 

@@ -248,7 +248,7 @@ public final class GroupWorker extends EventConsumer {
 
     private boolean handleAndReport(StoredEvent event) {
       try {
-        handler.handle(event);
+        measure("group", group.name, handler, event);
       } catch (Inbox.DatabaseAwayException e) {
         // The event is given back. As a failure, an outage would park every key.
         LOG.log(Level.ERROR, GroupWorker.this + " cannot reach its database", e.getCause());

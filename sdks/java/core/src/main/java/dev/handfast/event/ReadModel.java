@@ -177,7 +177,7 @@ public final class ReadModel extends EventConsumer {
       local.commitAfter(
           connection -> {
             for (StoredEvent event : page.events()) {
-              work.run(connection, event);
+              measure("read_model", row.name(), one -> work.run(connection, one), event);
             }
             return null;
           },

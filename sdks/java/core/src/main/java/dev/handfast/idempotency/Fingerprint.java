@@ -86,8 +86,13 @@ record Fingerprint(Map<String, String> parts, boolean isOfWholeBody) {
     return new Fingerprint(parts, isWhole);
   }
 
-  /** Who sends a request. It is null if the request has none of the rule's headers. */
+  /** Who sends a request. It is null without a user's id and without the rule's headers. */
   static String callerOf(KeyRule rule, RequestHead head) {
+    String userId = head.userIds().apply(rule);
+    if (userId != null && !userId.isEmpty()) {
+      // The data of headers begins with 0 or 1, so no header can pass for a user.
+      return digest(new byte[] {2}, sized(userId.getBytes(UTF_8)));
+    }
     List<String> cookies =
         head.values("cookie").stream()
             .flatMap(line -> Stream.of(line.split(";")))

@@ -1,6 +1,7 @@
 package dev.handfast.idempotency;
 
 import dev.handfast.Handfast;
+import dev.handfast.internal.Internals;
 import jakarta.servlet.DispatcherType;
 import jakarta.servlet.Filter;
 import jakarta.servlet.FilterChain;
@@ -26,13 +27,33 @@ public final class IdempotencyFilter implements Filter {
       Set.of("GET", "HEAD", "OPTIONS", "TRACE", "CONNECT");
 
   private final Keys keys;
+  private final boolean usesPrincipal;
+  private final UserResolver users;
 
   /**
    * @param service separates the keys of services that share a node
    * @param rules a request follows the first that matches, or else the defaults
    */
   public IdempotencyFilter(Handfast client, String service, List<KeyRule> rules) {
-    this.keys = new Keys(client, service, rules);
+    this(
+        new Keys(client, service, rules),
+        Internals.get().edition(client).usesPrincipalAsCaller(),
+        null);
+  }
+
+  private IdempotencyFilter(Keys keys, boolean usesPrincipal, UserResolver users) {
+    this.keys = keys;
+    this.usesPrincipal = usesPrincipal;
+    this.users = users;
+  }
+
+  /**
+   * Returns a copy in which the user's id alone tells callers apart, so that a retry with a renewed
+   * token gets the stored response. If the client has an edition, the default is the name of the
+   * request's principal, except under a rule with its own {@link KeyRule#caller}.
+   */
+  public IdempotencyFilter user(UserResolver resolver) {
+    return new IdempotencyFilter(keys, usesPrincipal, Objects.requireNonNull(resolver, "resolver"));
   }
 
   @Override
@@ -68,7 +89,7 @@ public final class IdempotencyFilter implements Filter {
     // The container has decoded this path, and removed dot segments and parameters.
     String path = request.getServletPath() + Objects.requireNonNullElse(request.getPathInfo(), "");
     KeyRule rule = keys.ruleFor(head.method(), path);
-    if (!head.values(rule.keyHeader).isEmpty()) {
+    if (!rule.isExempt && !head.values(rule.keyHeader).isEmpty()) {
       return runOnce(rule, head, request, response, chain);
     } else if (rule.isKeyRequired) {
       String detail = "This operation is idempotent and it requires correct usage of ";
@@ -123,16 +144,25 @@ public final class IdempotencyFilter implements Filter {
         rule, "The body of a request with a key has at most " + rule.requestBytesMax + " bytes.");
   }
 
-  private static RequestHead headOf(HttpServletRequest request) {
+  private RequestHead headOf(HttpServletRequest request) {
     String root = request.getContextPath();
     String uri = request.getRequestURI();
     Principal user = request.getUserPrincipal();
+    String principal = user == null ? null : user.getName();
     return new RequestHead(
         request.getMethod(),
         root,
         uri.startsWith(root) ? uri.substring(root.length()) : uri,
         Objects.requireNonNullElse(request.getQueryString(), ""),
         name -> Collections.list(request.getHeaders(name)),
-        user == null ? null : user.getName());
+        principal,
+        rule -> userIdOf(request, principal, rule));
+  }
+
+  private String userIdOf(HttpServletRequest request, String principal, KeyRule rule) {
+    if (users != null) {
+      return users.userOf(request);
+    }
+    return usesPrincipal && !rule.isCallerExplicit ? principal : null;
   }
 }

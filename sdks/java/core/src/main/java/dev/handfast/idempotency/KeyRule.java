@@ -22,8 +22,10 @@ public final class KeyRule implements Cloneable {
   final Route route;
   private final String routeText;
   String keyHeader = "Idempotency-Key";
+  boolean isExempt;
   boolean isKeyRequired;
   boolean isCallerRequired;
+  boolean isCallerExplicit;
   List<String> caller = List.of("authorization", "cookie");
   List<String> headers = List.of();
   List<String> fields = List.of();
@@ -58,6 +60,11 @@ public final class KeyRule implements Cloneable {
     return new KeyRule("");
   }
 
+  /** Passes requests through untouched, as for a login, whose response must not be stored. */
+  public KeyRule exempt() {
+    return with(copy -> copy.isExempt = true);
+  }
+
   /** The header with the key. */
   public KeyRule keyHeader(String name) {
     return with(copy -> copy.keyHeader = checked("keyHeader", HEADER, name).get(0));
@@ -75,7 +82,11 @@ public final class KeyRule implements Cloneable {
 
   /** The headers that identify the caller. {@code cookie:session} is one cookie. */
   public KeyRule caller(String... sources) {
-    return with(copy -> copy.caller = checked("caller", HEADER + "|cookie:[^\\s=;,]+", sources));
+    return with(
+        copy -> {
+          copy.caller = checked("caller", HEADER + "|cookie:[^\\s=;,]+", sources);
+          copy.isCallerExplicit = true;
+        });
   }
 
   /** The request headers that must be the same in a retry. */
@@ -168,6 +179,9 @@ public final class KeyRule implements Cloneable {
         "`headers` and `fields` take %d names of %d bytes".formatted(PARTS_MAX, NAME_BYTES_MAX));
     require(Collections.disjoint(copy.keep, copy.retry), "`keep` and `retry` share a status");
     require(!copy.isCallerRequired || !copy.caller.isEmpty(), "a required `caller` is empty");
+    require(
+        !copy.isExempt || !(copy.isKeyRequired || copy.isCallerRequired || copy.acceptsIfRunning),
+        "an exempt route can neither require anything nor accept polls");
     return copy;
   }
 

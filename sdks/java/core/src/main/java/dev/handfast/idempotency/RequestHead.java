@@ -11,6 +11,7 @@ import java.util.function.Function;
  * @param path the path after the root, still percent-encoded
  * @param headers returns the values for a name in any case
  * @param user the name of the authenticated user, or null
+ * @param userIds returns the id that alone identifies the caller under a rule, or null
  */
 record RequestHead(
     String method,
@@ -18,10 +19,11 @@ record RequestHead(
     String path,
     String query,
     Function<String, List<String>> headers,
-    String user) {
+    String user,
+    Function<KeyRule, String> userIds) {
   RequestHead(
       String method, String root, String path, String query, Function<String, List<String>> all) {
-    this(method, root, path, query, all, null);
+    this(method, root, path, query, all, null, rule -> null);
   }
 
   List<String> values(String name) {

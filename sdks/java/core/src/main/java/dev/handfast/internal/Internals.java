@@ -6,6 +6,7 @@ import dev.handfast.HandfastException;
 import dev.handfast.JsonCodec;
 import dev.handfast.NewEvent;
 import dev.handfast.OpenTransaction;
+import dev.handfast.ProblemException;
 import dev.handfast.Request;
 import dev.handfast.Result;
 import dev.handfast.SagaRun;
@@ -100,6 +101,11 @@ public abstract class Internals {
   public abstract void preferStartWithNode(Handfast.Builder builder);
 
   public abstract Edition edition(Handfast client);
+
+  public abstract Timings timings(Handfast client);
+
+  /** A copy of the node's refusal, with a cure that only the SDK knows. */
+  public abstract ProblemException withCure(ProblemException refusal, String cure);
 
   public abstract WithCommit withCommit(Handfast client, OutboxConnection connection);
 

@@ -13,8 +13,10 @@ import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.function.BooleanSupplier;
+import java.util.function.Predicate;
 
 /** Writes and reads values with the application's codec, so that they arrive as they were given. */
 record CodecValues(JsonCodec codec) {
@@ -70,10 +72,33 @@ record CodecValues(JsonCodec codec) {
     if (tree == null || tree.equals(quoted) || isReadByNode.getAsBoolean()) {
       return tree;
     }
+    return arrivesUnchanged(value, quoted, type) ? quoted : tree;
+  }
+
+  /** As {@link #writeInput}, for a whole input, of which the node may read only some fields. */
+  Object writeInputFields(Object input, Type type, Predicate<String> isReadByNode) {
+    if (!(Json.parse(write(input, type, "input")) instanceof Map<?, ?> written)) {
+      throw new IllegalArgumentException("the input is no JSON object: use a data class");
+    }
+    Map<Object, Object> fields = new LinkedHashMap<>(written);
+    written.forEach(
+        (name, tree) -> {
+          Object quoted = withNumbersAsText(tree);
+          if (!Objects.equals(tree, quoted) && !isReadByNode.test("input." + name)) {
+            fields.put(name, quoted);
+            if (!arrivesUnchanged(input, fields, type)) {
+              fields.put(name, tree);
+            }
+          }
+        });
+    return fields;
+  }
+
+  private boolean arrivesUnchanged(Object value, Object tree, Type type) {
     try {
-      return Difference.find(value, read(Json.write(quoted), type), name) == null ? quoted : tree;
+      return Difference.find(value, read(Json.write(tree), type), "") == null;
     } catch (IllegalArgumentException e) {
-      return tree;
+      return false;
     }
   }
 
@@ -100,7 +125,7 @@ record CodecValues(JsonCodec codec) {
   }
 
   /** Jackson tells a type that it can never construct from JSON that does not fit. */
-  private boolean lacksReader(Class<?> type) {
+  boolean lacksReader(Class<?> type) {
     try {
       read("{}", type);
       return false;

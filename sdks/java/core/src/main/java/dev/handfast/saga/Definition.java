@@ -2,6 +2,7 @@ package dev.handfast.saga;
 
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Internals;
+import dev.handfast.internal.Timings;
 import dev.handfast.internal.Wire;
 import dev.handfast.internal.frozen.Nothing;
 import dev.handfast.service.CallHook;
@@ -42,6 +43,9 @@ final class Definition {
 
   /** The hook of the one worker or handler that has made this definition, or null. */
   volatile CallHook hook;
+
+  /** Those of the client that serves it. A route has a client only from its registration on. */
+  volatile Timings timings = new Timings();
 
   private final Saga<?> saga;
   private final JsonCodec codec;
@@ -146,6 +150,11 @@ final class Definition {
 
   private void checkTypes() {
     CodecValues values = new CodecValues(codec);
+    if (new InputType(saga.inputType).isKotlinClass() && values.lacksReader(saga.inputType)) {
+      throw mistake(
+          "Jackson cannot construct the input: use a data class, and add jackson-module-kotlin to"
+              + " the mapper");
+    }
     try {
       values.checkType(saga.inputType, "input");
       for (Output<?> branch : branches.keySet()) {

@@ -56,6 +56,12 @@ public final class Delivery<I> extends SagaFunction<I, Void> {
     return this;
   }
 
+  /** As {@link TransactionStep#isolation}, for a function that has a database. */
+  public Delivery<I> isolation(int level) {
+    setIsolation(level);
+    return this;
+  }
+
   /** Limits its calls over all workers and versions. */
   public Delivery<I> limit(StepLimit limit) {
     return with(branch -> branch.limit(limit));

@@ -36,7 +36,10 @@ record InputMapping(CodecValues others, Predicate<String> isReadByNode, boolean 
 
   /** Throws IllegalArgumentException if a part of the input would arrive as another value. */
   Object writeWhole(Object input, InputType type) {
-    Object tree = write(input, type, "input");
+    Object tree =
+        input != null && type.isKotlinClass()
+            ? others.writeInputFields(input, type.type(), isReadByNode)
+            : write(input, type, "input");
     Object arriving;
     try {
       arriving = read(tree, type);

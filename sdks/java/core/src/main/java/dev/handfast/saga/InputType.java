@@ -69,6 +69,15 @@ record InputType(Type type) {
     }
   }
 
+  /** Whether it is a class of Kotlin, other than a record. Only the codec knows its fields. */
+  boolean isKotlinClass() {
+    return !raw().isRecord()
+        && !raw().isEnum()
+        && Stream.of(raw().getDeclaredAnnotations())
+            .anyMatch(
+                annotation -> annotation.annotationType().getName().equals("kotlin.Metadata"));
+  }
+
   /** The type of the content of an optional, a list or a map. */
   InputType element() {
     Type[] arguments = ((ParameterizedType) type).getActualTypeArguments();

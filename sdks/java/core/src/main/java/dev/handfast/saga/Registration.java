@@ -23,6 +23,11 @@ import java.util.Map;
 record Registration(Handfast client, Map<String, Definition> definitions) {
   private static final System.Logger LOG = System.getLogger("dev.handfast");
 
+  private static final String CURE_FOR_OLD_VERSION =
+      "If versions share the input's type, give the old version its own unchanged copy of that"
+          + " type. If a child saga has a new version, let the old parent keep starting the old"
+          + " child, and start the new child from a new version of the parent.";
+
   List<UnservedRuns> run() {
     List<Definition> fresh = new ArrayList<>(definitions.values());
     List<Definition> withOtherLimits = new ArrayList<>();
@@ -72,10 +77,12 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
           .send(client, "POST", pathOf(own) + ":compare", own.toTree())
           .object(Wire.Saga.DEFINITION);
     } catch (ProblemException e) {
-      if (e.code().equals("saga_version_taken") && isNodeForDevelopment()) {
+      if (!e.code().equals("saga_version_taken")) {
+        throw e;
+      } else if (isNodeForDevelopment()) {
         return null;
       }
-      throw e;
+      throw Internals.get().withCure(e, CURE_FOR_OLD_VERSION);
     }
   }
 

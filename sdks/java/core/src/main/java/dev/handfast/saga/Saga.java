@@ -76,7 +76,7 @@ public final class Saga<I> {
    * Begins the declaration of a saga whose functions run in a {@link Worker}.
    *
    * @param version counts from 1. Raise it when you change the branches, their needs or their types
-   * @param input a record, from which the input's schema is derived; or {@code Map} for any object
+   * @param input a record, from which a schema is derived; a class of Kotlin; or {@code Map}
    */
   public static <I> Saga<I> of(String name, int version, Class<I> input) {
     return declare(name, version, null, input);
@@ -95,8 +95,9 @@ public final class Saga<I> {
     if (version < 1) {
       throw new IllegalArgumentException("the version of a saga counts from 1");
     }
-    if (!input.isRecord() && input != Map.class) {
-      throw new IllegalArgumentException("the input of a saga is a record or a Map");
+    if (!input.isRecord() && input != Map.class && !new InputType(input).isKotlinClass()) {
+      throw new IllegalArgumentException(
+          "the input of a saga is a record or a Map, or from Kotlin");
     }
     Saga<I> saga = new Saga<>(name, version, resource, input);
     return input.isRecord() ? saga.set(Wire.SagaDefinition.INPUT, InputSchema.of(input)) : saga;

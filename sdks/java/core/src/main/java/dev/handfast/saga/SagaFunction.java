@@ -6,6 +6,8 @@ import dev.handfast.Branch;
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.Json;
+import dev.handfast.internal.RetryRequest;
+import dev.handfast.internal.Timings;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.Outputs;
 import dev.handfast.internal.barrier.Settled;
@@ -14,6 +16,7 @@ import dev.handfast.service.Database;
 import dev.handfast.service.Handler;
 import dev.handfast.service.Refused;
 import dev.handfast.service.ServiceCall;
+import java.sql.Connection;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -48,6 +51,7 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
   /** The name that is reported with a failure of its undo, or null. */
   String undoName;
 
+  private int isolation = Connection.TRANSACTION_NONE;
   private Branch branch;
 
   SagaFunction(Saga<I> saga, String name, Branch plain, Class<O> type, Database database) {
@@ -80,9 +84,35 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
   /** Runs a call, on the route or in a worker, and throws if the function fails. */
   final Handler.Response respond(Definition definition, ServiceCall call, Cancellation cancellation)
       throws Exception {
-    var barrier = new Barrier(database == null ? null : database.dataSource(), definition.codec());
-    return answer(call, barrier, () -> new SagaCall<>(definition, this, call, cancellation))
-        .toResponse();
+    var barrier =
+        new Barrier(database == null ? null : database.dataSource(), definition.codec(), isolation);
+    long began = System.nanoTime();
+    String outcome = "failed";
+    try {
+      Settled result =
+          answer(call, barrier, () -> new SagaCall<>(definition, this, call, cancellation));
+      Handler.Response response = result.toResponse();
+      outcome =
+          response.status() == 200
+              ? "done"
+              : result.verdict() == Verdict.REFUSED ? "refused" : "failed";
+      return response;
+    } catch (Exception e) {
+      outcome = RetryRequest.in(e).isPresent() ? "retry_later" : "failed";
+      throw e;
+    } finally {
+      definition.timings.record(
+          Timings.Kind.STEP,
+          began,
+          "saga",
+          saga.name(),
+          "step",
+          name,
+          "verb",
+          call.kind(),
+          "outcome",
+          outcome);
+    }
   }
 
   /** Answers a call in a worker that has no barrier. */
@@ -112,6 +142,23 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
           "the concurrency of `" + name + "` must be 1 to " + WorkerRequests.LEASES_MAX);
     }
     concurrency = calls;
+  }
+
+  final void setIsolation(int level) {
+    saga.checkNotServed();
+    if (database == null) {
+      throw new IllegalArgumentException(
+          "`" + name + "` runs in no transaction: give it a Database, or remove its isolation");
+    } else if (level != Connection.TRANSACTION_READ_COMMITTED
+        && level != Connection.TRANSACTION_REPEATABLE_READ
+        && level != Connection.TRANSACTION_SERIALIZABLE) {
+      throw new IllegalArgumentException(
+          "the isolation of `"
+              + name
+              + "` must be Connection.TRANSACTION_READ_COMMITTED,"
+              + " TRANSACTION_REPEATABLE_READ or TRANSACTION_SERIALIZABLE");
+    }
+    isolation = level;
   }
 
   /** Its key in a poll's {@code take_by_step}. */

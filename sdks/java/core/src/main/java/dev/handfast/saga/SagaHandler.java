@@ -76,6 +76,7 @@ public final class SagaHandler implements Handler {
    */
   public List<UnservedRuns> register(Handfast client) {
     editionNotice.log(client, definitions.values());
+    definitions.values().forEach(it -> it.timings = Internals.get().timings(client));
     CompletableFuture<List<UnservedRuns>> result = nextRegistration();
     Registration requests = new Registration(client, definitions);
     try {

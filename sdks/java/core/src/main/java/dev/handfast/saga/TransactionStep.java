@@ -77,6 +77,16 @@ public final class TransactionStep<I, O> extends SagaFunction<I, O> {
     return this;
   }
 
+  /**
+   * Sets the isolation level of the step and its undo, such as {@link
+   * Connection#TRANSACTION_SERIALIZABLE}. The default is the pool's. A conflict fails the attempt,
+   * and the node retries.
+   */
+  public TransactionStep<I, O> isolation(int level) {
+    setIsolation(level);
+    return this;
+  }
+
   /** Limits its calls over all workers and versions. */
   public TransactionStep<I, O> limit(StepLimit limit) {
     return with(branch -> branch.limit(limit));

@@ -61,6 +61,7 @@ public final class Worker implements AutoCloseable {
     }
     this.client = Objects.requireNonNull(client, "client");
     this.definitions = Definition.serveAll(sagas, client.codec());
+    definitions.values().forEach(it -> it.timings = Internals.get().timings(client));
     this.removeRowsAfter = Internals.get().edition(client).removeBarrierRowsAfter();
   }
 
@@ -232,7 +233,8 @@ public final class Worker implements AutoCloseable {
       } catch (SQLException e) {
         throw new IllegalStateException(
             "a function's database is out of reach, or lacks the table `handfast_barrier`: check"
-                + " its DataSource, or call Database.install() as a user who may create tables",
+                + " its DataSource, and call Database.install() as a user who may create tables, or"
+                + " run the SQL from `handfast tables`",
             e);
       }
     }

@@ -61,7 +61,7 @@ public final class Database {
       }
       for (String schema : schemas) {
         for (String statement : sql.texts(schema)) {
-          sql.execute(statement);
+          sql.createUnlessExists(statement);
         }
       }
       local.commit();

@@ -289,6 +289,11 @@ final class Branches {
       return global;
     } else if (node == null && locals.isEmpty()) {
       throw new IllegalTransactionStateException("Hibernate's own transaction takes no branches");
+    } else if (node == null && nextResource == null) {
+      throw new IllegalTransactionStateException(
+          "This code runs in the local transaction of a step, a handler, an outbox or a fence, "
+              + "which takes no branches: to start a saga, append an event or deliver with its "
+              + "commit, use the bean WithCommit in place of `current()`");
     } else if (isReadOnly || locals.isEmpty()) {
       global = node.open(timeLeft);
       return global;

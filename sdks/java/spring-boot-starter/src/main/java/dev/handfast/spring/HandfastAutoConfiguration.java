@@ -6,6 +6,7 @@ import dev.handfast.event.EventConsumer;
 import dev.handfast.event.EventStore;
 import dev.handfast.idempotency.IdempotencyFilter;
 import dev.handfast.idempotency.KeyRule;
+import dev.handfast.idempotency.UserResolver;
 import dev.handfast.internal.Internals;
 import dev.handfast.lock.Locks;
 import dev.handfast.saga.Saga;
@@ -73,7 +74,12 @@ import org.springframework.web.servlet.handler.MappedInterceptor;
     })
 @ConditionalOnProperty(name = "handfast.enabled", matchIfMissing = true)
 @EnableConfigurationProperties(HandfastProperties.class)
-@Import({CodecConfiguration.class, OutboxConfiguration.class, LivenessReporter.class})
+@Import({
+  CodecConfiguration.class,
+  OutboxConfiguration.class,
+  LivenessReporter.class,
+  EarlyTestProperties.class
+})
 public final class HandfastAutoConfiguration {
   private HandfastAutoConfiguration() {}
 
@@ -423,11 +429,16 @@ public final class HandfastAutoConfiguration {
     @Bean
     @ConditionalOnProperty("handfast.idempotency.service")
     static FilterRegistrationBean<Filter> handfastIdempotencyFilter(
-        BeanFactory beans, HandfastProperties properties, ObjectProvider<KeyRule> rules) {
+        BeanFactory beans,
+        HandfastProperties properties,
+        ObjectProvider<KeyRule> rules,
+        ObjectProvider<UserResolver> users) {
       String service = properties.idempotency().service();
-      Filter keys =
+      var byRules =
           new IdempotencyFilter(
               beans.getBean(Handfast.class), service, rules.orderedStream().toList());
+      UserResolver user = users.getIfAvailable();
+      Filter keys = user == null ? byRules : byRules.user(user);
       // The node's own calls have keys too, and its retry after a 500 must run again.
       Filter filter =
           (request, response, chain) -> {

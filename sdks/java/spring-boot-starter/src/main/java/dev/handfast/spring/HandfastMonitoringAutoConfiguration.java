@@ -1,7 +1,9 @@
 package dev.handfast.spring;
 
 import dev.handfast.Handfast;
+import dev.handfast.internal.Internals;
 import dev.handfast.internal.Response;
+import dev.handfast.internal.Timings;
 import io.micrometer.core.instrument.Timer;
 import io.micrometer.core.instrument.binder.MeterBinder;
 import java.util.Locale;
@@ -66,6 +68,27 @@ final class HandfastMonitoringAutoConfiguration {
   @Configuration(proxyBeanMethods = false)
   @ConditionalOnClass(name = "io.micrometer.core.instrument.binder.MeterBinder")
   static final class Meters {
+    @Bean
+    @ConditionalOnBean(Handfast.class)
+    static MeterBinder handfastWorkMeters(Handfast client) {
+      return registry ->
+          Internals.get()
+              .timings(client)
+              .add(
+                  (kind, nanos, tags) ->
+                      timerOf(kind)
+                          .tags(tags)
+                          .register(registry)
+                          .record(nanos, TimeUnit.NANOSECONDS));
+    }
+
+    private static Timer.Builder timerOf(Timings.Kind kind) {
+      return switch (kind) {
+        case STEP -> Timer.builder("handfast.steps").description("Calls of the functions of sagas");
+        case EVENT -> Timer.builder("handfast.events").description("Calls of event handlers");
+      };
+    }
+
     @Bean
     @ConditionalOnBean(HandfastTransactionManager.class)
     static MeterBinder handfastMeters(HandfastTransactionManager manager) {

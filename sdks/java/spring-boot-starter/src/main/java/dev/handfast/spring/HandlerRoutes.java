@@ -3,6 +3,7 @@ package dev.handfast.spring;
 import dev.handfast.saga.SagaHandler;
 import dev.handfast.service.Handler;
 import dev.handfast.service.HandlerServlet;
+import dev.handfast.service.Service;
 import jakarta.servlet.ServletContext;
 import jakarta.servlet.http.HttpServletRequest;
 import java.util.List;
@@ -21,7 +22,16 @@ final class HandlerRoutes implements ServletContextInitializer {
 
   @Override
   public void onStartup(ServletContext servlets) {
-    beans.getBeansOfType(Handler.class).forEach((name, handler) -> serve(servlets, name, handler));
+    // Without a Service, all sagas run in workers. They and their beans must not be made this
+    // early,
+    // when Spring cannot inject an EntityManager yet.
+    boolean hasService = beans.getBeanNamesForType(Service.class).length > 0;
+    for (String name : beans.getBeanNamesForType(Handler.class)) {
+      if ((hasService || !name.equals("handfastSagas"))
+          && beans.getBean(name) instanceof Handler handler) {
+        serve(servlets, name, handler);
+      }
+    }
   }
 
   /** Whether the request goes to one of these routes. */

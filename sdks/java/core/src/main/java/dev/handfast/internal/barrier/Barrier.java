@@ -25,8 +25,9 @@ import javax.sql.DataSource;
  * if the work was done.
  *
  * @param source null for a function in a worker that has no database, and so only makes answers
+ * @param isolation the level of the work, as a constant of {@link Connection}
  */
-public record Barrier(DataSource source, JsonCodec codec) {
+public record Barrier(DataSource source, JsonCodec codec, int isolation) {
   private static final int ANSWER_BYTES_MAX = 64 << 10;
   // The branch that stands for the local transaction of an outbox.
   private static final String LOCAL_BRANCH = "local";
@@ -43,6 +44,11 @@ public record Barrier(DataSource source, JsonCodec codec) {
 
   /** What the barrier needs to know of a call. */
   private record Claim(String gid, String branch, String kind, Duration keep) {}
+
+  /** Keeps the pool's isolation level. */
+  public Barrier(DataSource source, JsonCodec codec) {
+    this(source, codec, Connection.TRANSACTION_NONE);
+  }
 
   /** Whether the table can be read. It throws only if there is no connection. */
   public static boolean isInstalled(DataSource source) throws SQLException {
@@ -74,7 +80,7 @@ public record Barrier(DataSource source, JsonCodec codec) {
   private Settled settle(Claim call, Fence fenceOrNull, Work work, boolean mayRefuse)
       throws Exception {
     Settled refusal;
-    try (LocalTransaction local = LocalTransaction.begin(source)) {
+    try (LocalTransaction local = LocalTransaction.begin(source, isolation)) {
       BarrierRow row = claim(local, call);
       Settled known = row.meet(call.kind());
       if (known != null) {

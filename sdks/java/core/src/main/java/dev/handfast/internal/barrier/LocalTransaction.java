@@ -48,10 +48,15 @@ public final class LocalTransaction implements AutoCloseable {
   }
 
   public static LocalTransaction begin(DataSource source) throws SQLException {
+    return begin(source, Connection.TRANSACTION_NONE);
+  }
+
+  /** {@link Connection#TRANSACTION_NONE} keeps the pool's level. */
+  static LocalTransaction begin(DataSource source, int isolation) throws SQLException {
     LocalScope scope = scopeOf(source);
     BorrowedConnection borrowed = BorrowedConnection.take(scope == null ? source : scope.pool());
     try {
-      borrowed.begin(Connection.TRANSACTION_NONE);
+      borrowed.begin(isolation);
       return new LocalTransaction(borrowed, scope);
     } catch (SQLException | RuntimeException e) {
       borrowed.destroy();

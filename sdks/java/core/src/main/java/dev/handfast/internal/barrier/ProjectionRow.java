@@ -51,7 +51,7 @@ public record ProjectionRow(String name) {
         // Otherwise one of two instances that start together would fail.
         sql.execute("SELECT pg_advisory_xact_lock(hashtext('handfast_projection'))");
       }
-      sql.execute(SCHEMA + (sql.isMysql() ? " ENGINE = InnoDB" : ""));
+      sql.createUnlessExists(SCHEMA + (sql.isMysql() ? " ENGINE = InnoDB" : ""));
       if (number(sql, COUNT_VERSIONED) > 0) {
         throw new MismatchException(
             "another program keeps `"

@@ -8,14 +8,29 @@ import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.SQLSyntaxErrorException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 import java.util.Properties;
+import java.util.regex.Pattern;
 
 /** Runs the statements for barrier and fence, which all SDKs share. */
 public final class SharedSql {
   private static final Properties TEXTS = load();
+
+  private static final Pattern CREATED = Pattern.compile("CREATE \\w+ IF NOT EXISTS (\\w+)");
+  // A table of a later schema in the search path counts only if the first cannot get its own.
+  private static final String FIND_IN_POSTGRES =
+      """
+      SELECT 1 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+      WHERE c.oid = to_regclass(?)
+      AND (n.nspname = current_schema() OR NOT has_schema_privilege(current_schema(), 'CREATE'))
+      """;
+  private static final String FIND_IN_MYSQL =
+      "SELECT 1 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = ?";
+  private static final String POSTGRES_ACCESS_DENIED = "42501";
+  private static final int MYSQL_ACCESS_DENIED = 1142;
 
   private final Connection connection;
   private final Dialect dialect;
@@ -80,6 +95,33 @@ public final class SharedSql {
     } catch (SQLException e) {
       statement.close();
       throw e;
+    }
+  }
+
+  /** Skips a CREATE whose table or index exists, because IF NOT EXISTS needs the right too. */
+  public void createUnlessExists(String statement) throws SQLException {
+    String name = CREATED.matcher(statement).results().findFirst().orElseThrow().group(1);
+    try (var query = prepareText(isMysql() ? FIND_IN_MYSQL : FIND_IN_POSTGRES, name);
+        ResultSet found = query.executeQuery()) {
+      if (found.next()) {
+        return;
+      }
+    }
+    try {
+      execute(statement);
+    } catch (SQLException e) {
+      if (!POSTGRES_ACCESS_DENIED.equals(e.getSQLState())
+          && e.getErrorCode() != MYSQL_ACCESS_DENIED) {
+        throw e;
+      }
+      String message =
+          "this user cannot find or create `%s`: run the SQL from `handfast tables --for %s` in a"
+              + " migration, and let this user read and write the tables (%s)";
+      throw new SQLSyntaxErrorException(
+          message.formatted(name, isMysql() ? "mysql" : "postgres", e.getMessage()),
+          e.getSQLState(),
+          e.getErrorCode(),
+          e);
     }
   }
 

@@ -40,7 +40,9 @@ class ManualTest extends ShopTestBase {
         sources.append(Files.readString(file).replaceAll("\\s", ""));
       }
     }
-    String manual = Files.readString(Path.of("../../../docs/reference/spring.md"));
+    String manual =
+        Files.readString(Path.of("../../../docs/reference/spring.md"))
+            + Files.readString(Path.of("../../../docs/how-to/test-with-spring.md"));
     var examples =
         Pattern.compile("(?s)```(?:java|properties)\n(.*?)```").matcher(manual).results().toList();
     assertFalse(examples.isEmpty());

@@ -38,7 +38,7 @@ public final class TestDatabase implements AutoCloseable {
     return url(driver, "/" + name);
   }
 
-  String nodeAddress() {
+  public String nodeAddress() {
     return server.resolve("/" + name).toString();
   }
 

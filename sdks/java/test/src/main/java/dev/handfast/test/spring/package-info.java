@@ -1,0 +1,2 @@
+/** Sets up tests of a Spring Boot application. Only this package needs Spring. */
+package dev.handfast.test.spring;
