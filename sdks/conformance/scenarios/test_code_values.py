@@ -50,7 +50,11 @@ def test_nothing_is_null_and_empty_values_stay_what_they_are(app, service, funct
 def test_the_mark_for_nothing_is_null_for_functions_only(app, functions):
     functions.on("do", "card", {"output": {"handfast.nothing": True}})
     last = step("last", needs=["card"], undo=False, **{"if": "card != null"})
-    app.play(step("card", on_refusal="continue"), last, ABORT)
+    # With the edition, the condition would need `ran(card)`.
+    saga = app.saga(step("card", on_refusal="continue"), last, ABORT) | {"edition": None}
+    app.deploy(saga)
+    app.start(saga)
+    app.node.ended(app.name)
     assert functions.of("do", "last")[0]["outputs"] == {"card": None}
     assert functions.of("undo", "card")[0]["output"] is None
 
