@@ -58,7 +58,8 @@ func (e encoder) fields(value reflect.Value) (object, error) {
 			continue
 		}
 		// An older node refuses the field even if it is empty.
-		if labels, ok := reflect.TypeAssert[*Labels](value.Field(at)); ok && labels.isEmpty() {
+		isLabels := value.Field(at).Type() == reflect.TypeFor[*Labels]()
+		if isLabels && value.Field(at).Interface().(*Labels).isEmpty() {
 			continue
 		}
 		name, option, _ := strings.Cut(value.Type().Field(at).Tag.Get("api"), ",")

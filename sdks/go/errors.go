@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"handfast/internal/backport"
 	"handfast/internal/conn"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
@@ -154,7 +155,7 @@ func problemOf(p *wire.Problem) *ProblemError {
 }
 
 func hasCode(err error, code string) bool {
-	problem, ok := errors.AsType[*ProblemError](err)
+	problem, ok := backport.AsType[*ProblemError](err)
 	return ok && problem.Code == code
 }
 

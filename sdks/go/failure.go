@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 	"strings"
 
+	"handfast/internal/backport"
 	"handfast/internal/wire"
 )
 
@@ -52,7 +53,7 @@ func logFailure(logger *slog.Logger, call *ServiceCall, failure error) {
 
 func withFailure(attributes []any, failure error) []any {
 	attributes = append(attributes, "error", failure)
-	if panicked, ok := errors.AsType[*panicError](failure); ok {
+	if panicked, ok := backport.AsType[*panicError](failure); ok {
 		attributes = append(attributes, "stack", panicked.stack)
 	}
 	return attributes
@@ -62,7 +63,7 @@ func withFailure(attributes []any, failure error) []any {
 // function's place in the source stands for it, with the causes and what the error prints for %+v.
 func exceptionOf(failure error, function any) *wire.WorkerException {
 	name, message, stack := "error", fmt.Sprint(failure), sourceOf(function)
-	if panicked, ok := errors.AsType[*panicError](failure); ok {
+	if panicked, ok := backport.AsType[*panicError](failure); ok {
 		name, stack = "panic", panicked.ownFrames()
 		message = strings.TrimPrefix(message, "panic: ")
 	} else {

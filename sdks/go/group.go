@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"handfast/internal/backport"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -206,7 +207,7 @@ func (b *eventBatch) handle(ctx context.Context, sent time.Time) error {
 	b.loseLease = func() { cancelHandlers(ErrCallLost) }
 
 	renewCtx, stopRenewing := context.WithCancel(reportCtx)
-	var renewer, handlers sync.WaitGroup
+	var renewer, handlers backport.WaitGroup
 	renewer.Go(func() { b.keepLease(renewCtx, sent) })
 	keys := b.byKey()
 	for range min(b.config.Concurrency, len(keys)) {
@@ -290,7 +291,7 @@ func (b *eventBatch) handleKey(ctx context.Context, events []Event) {
 // callHandler uses a goroutine of its own, so that runtime.Goexit fails only this event.
 func (b *eventBatch) callHandler(event Event) error {
 	err := errGoexit
-	var call sync.WaitGroup
+	var call backport.WaitGroup
 	call.Go(func() {
 		defer recoverInto(&err)
 		err = b.handler(b.handlerCtx, event)

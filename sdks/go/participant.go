@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode"
 
+	"handfast/internal/backport"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -133,7 +134,7 @@ func (p *Participant[T]) Handle(ctx context.Context, event Event, handler EventH
 		}
 		return cause.encode(emitted)
 	})
-	if _, isRefusal := errors.AsType[*refusal](failure); isRefusal {
+	if _, isRefusal := backport.AsType[*refusal](failure); isRefusal {
 		return mistake("an event cannot be refused: emit an event that says what has failed")
 	}
 	if err = cmp.Or(failure, err); err != nil {

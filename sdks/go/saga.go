@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"handfast/internal/backport"
 	"handfast/internal/schema"
 	"handfast/internal/values"
 	"handfast/internal/wire"
@@ -362,7 +363,8 @@ func (d *declaration) definition() (json.RawMessage, error) {
 	for at, branch := range d.branches {
 		options := wire.StepOptions{OnExhausted: branch.OnExhausted}
 		if branch.Limit != (StepLimit{}) {
-			options.Limit = new(wire.StepLimit(branch.Limit))
+			limit := wire.StepLimit(branch.Limit)
+			options.Limit = &limit
 		}
 		if options != (wire.StepOptions{}) {
 			defaults.Steps[branch.Name] = options
@@ -384,7 +386,8 @@ func (d *declaration) definition() (json.RawMessage, error) {
 // labels. Each replaces the definition's label of its name.
 func (s *Saga[In]) WithLabels(labels Labels) *Saga[In] {
 	labelled := *s
-	labelled.startLabels = new(maps.Clone(labels))
+	labels = maps.Clone(labels)
+	labelled.startLabels = &labels
 	return &labelled
 }
 
@@ -430,7 +433,7 @@ func (s *Saga[In]) begin(
 	// A repeated request has new defaults, and may reach other code. It must still find its run.
 	var first wire.Transaction
 	if failure := c.send(ctx, "GET", pathOf(gid), nil, &first); failure != nil {
-		if problem, ok := errors.AsType[*ProblemError](failure); ok && problem.Status < 500 {
+		if problem, ok := backport.AsType[*ProblemError](failure); ok && problem.Status < 500 {
 			return err
 		}
 		return &UnknownError{gid, "another version may have this run: " + failure.Error()}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 
+	"handfast/internal/backport"
 	"handfast/internal/conn"
 	"handfast/internal/wire"
 )
@@ -244,7 +245,7 @@ func sendToAll(
 ) error {
 	errs, sendings := make([]error, len(sessions)), make([]sending, len(sessions))
 	await := func(at int) { errs[at] = finish(sessions[at], sendings[at].wait()) }
-	var others sync.WaitGroup
+	var others backport.WaitGroup
 	for at, s := range sessions {
 		switch sendings[at] = start(s); {
 		case sendings[at].isStarted:

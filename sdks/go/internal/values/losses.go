@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"handfast/internal/backport"
 	"handfast/internal/frozen"
 )
 
@@ -76,7 +77,7 @@ func pathUnless(isSame bool, path string) []string {
 }
 
 func (c comparison) inFields(given, got reflect.Value, path string) (paths []string) {
-	for field := range given.Type().Fields() {
+	for field := range backport.Fields(given.Type()) {
 		name, isWritten := nameOf(field)
 		if !isWritten && frozen.MayBeLeftOut(given.Type(), field) {
 			continue

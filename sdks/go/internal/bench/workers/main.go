@@ -9,11 +9,11 @@ import (
 	"log"
 	"os"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"handfast"
+	"handfast/internal/backport"
 )
 
 type input struct {
@@ -47,7 +47,7 @@ func main() {
 	must(0, worker.Start(ctx))
 
 	began := time.Now()
-	var running sync.WaitGroup
+	var running backport.WaitGroup
 	for caller := range callers {
 		running.Go(func() {
 			for time.Since(began).Seconds() < seconds {
