@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -29,9 +31,16 @@ type KeyRule struct {
 	// Route is a method, a path, or both, such as "POST /payments/{id}" or "/files/{path...}".
 	// The path is the whole one that the client sends. An empty Route matches all requests.
 	Route string
+	// Exempt passes the requests through untouched, as for a login. It goes only with Route.
+	Exempt bool
 	// KeyHeader is Idempotency-Key by default.
 	KeyHeader                   string
 	KeyRequired, CallerRequired bool
+	// User returns the id of the request's authenticated user, or "" if there is none. That id
+	// alone then tells callers apart, so a retry with a renewed token gets the stored response. It
+	// must verify the credentials, because a replay skips the handler. The User of the rule without
+	// a Route is also that of each rule that has neither a User nor a Caller.
+	User func(*http.Request) string
 	// Caller has the headers that identify the caller, or single cookies such as "cookie:session".
 	// If it is nil, they are Authorization and Cookie.
 	Caller []string
@@ -73,7 +82,16 @@ type keyRule struct {
 // checkKeyRules returns the rules, and after them the default rule.
 func checkKeyRules(given []KeyRule) ([]*keyRule, error) {
 	var rules []*keyRule
+	var commonUser func(*http.Request) string
+	if at := slices.IndexFunc(given, func(one KeyRule) bool { return one.Route == "" }); at >= 0 {
+		commonUser = given[at].User
+	}
 	for _, one := range given {
+		exemptionErr := one.checkExemption()
+		// A rule that forgot the User would let a retry with a renewed token run again.
+		if one.User == nil && one.Caller == nil {
+			one.User = commonUser
+		}
 		rule := &keyRule{KeyRule: one.withDefaults()}
 		var err error
 		if rule.route, err = keys.ParseRoute(rule.Route); err != nil {
@@ -81,7 +99,7 @@ func checkKeyRules(given []KeyRule) ([]*keyRule, error) {
 		} else if slices.ContainsFunc(rules, rule.isHiddenBy) {
 			err = errors.New("it never applies, because an earlier rule does: change the order")
 		}
-		if err = cmp.Or(err, rule.checkNames(), rule.checkChoices()); err != nil {
+		if err = cmp.Or(err, exemptionErr, rule.checkNames(), rule.checkChoices()); err != nil {
 			return nil, mistake("the KeyRule for `%s`: %w", cmp.Or(rule.Route, "all routes"), err)
 		}
 		rules = append(rules, rule)
@@ -100,6 +118,31 @@ func (r KeyRule) withDefaults() KeyRule {
 	r.RequestBytesMax = cmp.Or(r.RequestBytesMax, 2<<20)
 	r.ResponseBytesMax = cmp.Or(r.ResponseBytesMax, 1<<20)
 	return r
+}
+
+func (r KeyRule) checkExemption() error {
+	if r.Exempt && !reflect.DeepEqual(r, KeyRule{Route: r.Route, Exempt: true}) {
+		return errors.New("it is Exempt, so no other field but Route has an effect: remove them")
+	}
+	return nil
+}
+
+// callerOf returns the digest of the request's sender, or nothing if that is not known.
+func (r *keyRule) callerOf(request *http.Request) string {
+	if r.User != nil {
+		if id := r.User(request); id != "" {
+			return keys.User(id)
+		}
+	}
+	return keys.Caller(request, r.Caller)
+}
+
+// callerSources names what identifies a caller, for an error.
+func (r *keyRule) callerSources() []string {
+	if r.User == nil {
+		return r.Caller
+	}
+	return append([]string{"an authenticated user"}, r.Caller...)
 }
 
 func (r *keyRule) isHiddenBy(earlier *keyRule) bool { return earlier.route.Covers(r.route) }
@@ -134,8 +177,8 @@ func (r *keyRule) checkChoices() error {
 		}
 	}
 	switch {
-	case r.CallerRequired && len(r.Caller) == 0:
-		return errors.New("CallerRequired needs a header in Caller")
+	case r.CallerRequired && len(r.Caller) == 0 && r.User == nil:
+		return errors.New("CallerRequired needs a header in Caller, or a User")
 	case r.IfRunning != "refuse" && r.IfRunning != "accept":
 		return fmt.Errorf("IfRunning is `%s`: use refuse or accept", r.IfRunning)
 	case r.IfUnknown != "refuse" && r.IfUnknown != "run":

@@ -68,9 +68,15 @@ func newKeyRun(client *Client, rule *keyRule, key string, grant wire.KeyRun) *Ke
 }
 
 // KeyRunFrom returns the run of a request behind [Client.Idempotency], or nil if the request runs
-// without a key.
+// without a key. The context is that of the request, or a *gin.Context.
 func KeyRunFrom(ctx context.Context) *KeyRun {
 	run, _ := ctx.Value(keyRunKey{}).(*KeyRun)
+	if run != nil {
+		return run
+	}
+	if request := keys.RequestOfGin(ctx); request != nil {
+		run, _ = request.Context().Value(keyRunKey{}).(*KeyRun)
+	}
 	return run
 }
 

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"handfast/internal/backport"
 	"handfast/internal/keys"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
@@ -86,6 +87,8 @@ func (h *keyHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	values := r.Header.Values(rule.KeyHeader)
 	key, isValid := keys.Parse(values)
 	switch {
+	case rule.Exempt:
+		h.next.ServeHTTP(w, r)
 	case isValid:
 		h.serveOnce(w, r, rule, key)
 	case len(values) > 0:
@@ -98,10 +101,10 @@ func (h *keyHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *keyHandler) serveOnce(w http.ResponseWriter, r *http.Request, rule *keyRule, key string) {
-	caller := keys.Caller(r, rule.Caller)
+	caller := rule.callerOf(r)
 	if caller == "" && rule.CallerRequired {
-		detail := "The request has none of these: " + strings.Join(rule.Caller, ", ") + "."
-		rule.refuse(w, "caller_missing", detail)
+		sources := strings.Join(rule.callerSources(), ", ")
+		rule.refuse(w, "caller_missing", "The request has none of these: "+sources+".")
 		return
 	}
 	body, isRead := rule.readBody(w, r)
@@ -158,7 +161,7 @@ func (r *keyRule) readBody(w http.ResponseWriter, request *http.Request) (body [
 	}
 	limit := r.RequestBytesMax
 	// The limit may be that of an outer middleware.
-	if tooLong, ok := errors.AsType[*http.MaxBytesError](err); ok {
+	if tooLong, ok := backport.AsType[*http.MaxBytesError](err); ok {
 		isLong, limit = true, tooLong.Limit
 	}
 	switch {
@@ -260,7 +263,7 @@ func (h *keyHandler) poll(w http.ResponseWriter, r *http.Request, address []stri
 		return
 	}
 	look := wire.BeginKey{Fingerprint: keys.RouteFingerprint(method, path), Look: true}
-	look.Caller = keys.Caller(r, rule.Caller)
+	look.Caller = rule.callerOf(r)
 	begun, response, err := h.begin(r.Context(), key, look, 0)
 	switch {
 	case err == nil:

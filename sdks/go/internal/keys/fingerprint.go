@@ -166,6 +166,10 @@ func Caller(r *http.Request, sources []string) string {
 	return digest(data)
 }
 
+// User returns the digest of an authenticated user's id. No digest of [Caller] equals it, because
+// the data of those begins with 0 or 1.
+func User(id string) string { return digest(AppendSized([]byte{2}, id)) }
+
 // cookies returns the rest of each cookie that begins with the prefix.
 func cookies(r *http.Request, prefix string) (values []string) {
 	for _, line := range r.Header.Values("Cookie") {
