@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"handfast/internal/backport"
 	"handfast/internal/conn"
 	"handfast/internal/sqltext"
 )
@@ -180,8 +181,14 @@ type barrierWork[T any] func(l *local[T], begunAnswer []byte) (answer []byte, er
 // settle runs the work of a call if that is the first of its kind and is not too late, and commits.
 func (d *Database[T]) settle(
 	ctx context.Context, call *ServiceCall, work barrierWork[T],
+) (settled, error) {
+	return d.settleOnce(ctx, "", call, work)
+}
+
+func (d *Database[T]) settleOnce(
+	ctx context.Context, level isolationLevel, call *ServiceCall, work barrierWork[T],
 ) (result settled, _ error) {
-	err := d.inLocal(ctx, func(l *local[T]) error {
+	err := d.inLocalAt(ctx, level, func(l *local[T]) error {
 		row, err := l.claim(ctx, call)
 		if err != nil {
 			return err
@@ -229,7 +236,7 @@ func readVerdict(answer []byte, err error) (settled, error) {
 	if errors.Is(err, ErrFencedOff) {
 		err = Refuse(object{"code": "fenced_off", "detail": err.Error()})
 	}
-	if refusal, ok := errors.AsType[*refusal](err); ok {
+	if refusal, ok := backport.AsType[*refusal](err); ok {
 		result.verdict = refused
 		result.answer, err = plainJSON(refusal.body)
 		// Most errors have no exported field, so their message stands for them.

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"sync/atomic"
 
+	"handfast/internal/backport"
 	"handfast/internal/conn"
 	"handfast/internal/sqlconn"
 	"handfast/internal/sqltext"
@@ -51,23 +51,28 @@ func (d *Database[T]) install(ctx context.Context, tables ...map[string]map[stri
 		return err
 	}
 	var statements []string
-	if dialect == conn.Postgres {
-		// Otherwise one of two instances that start together would fail. The statements are sent
-		// as one text, which is one transaction.
-		statements = []string{"SELECT pg_advisory_xact_lock(hashtext('handfast_install'))"}
-	}
 	for _, table := range tables {
 		statements = append(statements, table[string(dialect)]["schema"]...)
 	}
-	if err := conn.Send(ctx, taken, dialect, statements...); err != nil {
+	if statements, err = missingSchema(ctx, taken, dialect, statements); err != nil {
 		taken.Destroy()
 		return err
+	}
+	if dialect == conn.Postgres && len(statements) > 0 {
+		// Otherwise one of two instances that start together would fail. The statements are sent
+		// as one text, which is one transaction.
+		const lock = "SELECT pg_advisory_xact_lock(hashtext('handfast_install'))"
+		statements = append([]string{lock}, statements...)
+	}
+	if err := conn.Send(ctx, taken, dialect, statements...); err != nil {
+		taken.Destroy()
+		return explainMissingRight(err, dialect)
 	}
 	taken.Release()
 	return nil
 }
 
-// installIfMissing looks first, since Install needs the right to create tables even if they exist.
+// installIfMissing asks only for the barrier, so a worker needs no table of fences and no index.
 func (d *Database[T]) installIfMissing(ctx context.Context) error {
 	taken, _, err := d.take(ctx)
 	if err != nil {
@@ -124,6 +129,12 @@ type local[T any] struct {
 // inLocal commits if work returns nil, even if the context is done by then. If the database does
 // not confirm the commit, the error is an *UnknownError.
 func (d *Database[T]) inLocal(ctx context.Context, work func(*local[T]) error) error {
+	return d.inLocalAt(ctx, "", work)
+}
+
+func (d *Database[T]) inLocalAt(
+	ctx context.Context, level isolationLevel, work func(*local[T]) error,
+) error {
 	taken, dialect, err := d.take(ctx)
 	if err != nil {
 		return err
@@ -137,7 +148,7 @@ func (d *Database[T]) inLocal(ctx context.Context, work func(*local[T]) error) e
 		}
 	}()
 	l := &local[T]{taken, dialect, conn.NewGuard(taken, dialect)}
-	if _, err := taken.Exec(ctx, "BEGIN"); err != nil {
+	if err := conn.Send(ctx, taken, dialect, level.beginStatements(dialect)...); err != nil {
 		return err
 	}
 	if err := work(l); err != nil {
@@ -170,7 +181,7 @@ func (l *local[T]) use(ctx context.Context, work func(context.Context, T) error)
 		return err
 	}
 	err = work(ctx, db)
-	if _, isRefusal := errors.AsType[*refusal](err); err != nil && !isRefusal && err != ErrLater {
+	if _, isRefusal := backport.AsType[*refusal](err); err != nil && !isRefusal && err != ErrLater {
 		return err
 	}
 	// Neither a result nor a refusal counts if the database has ended the transaction.

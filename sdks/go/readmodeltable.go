@@ -48,7 +48,7 @@ func (m *ReadModel[T]) tableOn(raw conn.Raw, dialect conn.Dialect) projectionTab
 // openVersion returns the version's row. If there is none, it creates the row and the tables.
 func (m *ReadModel[T]) openVersion(ctx context.Context) (row versionRow, _ error) {
 	err := m.changeSchema(ctx, func(t projectionTable) error {
-		if err := t.run(ctx, "schema"); err != nil {
+		if err := t.installIfMissing(ctx); err != nil {
 			return err
 		}
 		exists, err := t.checkOthers(ctx)
@@ -130,6 +130,14 @@ func (t projectionTable) readCommitted(ctx context.Context) error {
 		return nil
 	}
 	return conn.Send(ctx, t.raw, t.dialect, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
+}
+
+func (t projectionTable) installIfMissing(ctx context.Context) error {
+	missing, err := missingSchema(ctx, t.raw, t.dialect, t.statements("schema"))
+	if err != nil {
+		return err
+	}
+	return explainMissingRight(conn.Send(ctx, t.raw, t.dialect, missing...), t.dialect)
 }
 
 func (t projectionTable) create(ctx context.Context) error {

@@ -71,7 +71,9 @@ type Branch struct {
 
 	SQL []Statement `api:"sql"`
 	// Keys are operations at a shard, as JSON values.
-	Keys             []any         `api:"keys"`
+	Keys []any `api:"keys"`
+	// Isolation is "read_committed", "repeatable_read" or "serializable". It is also the level of
+	// a [TransactionStep] with its undo, or of a [Delivery], and then no part of the definition.
 	Isolation        string        `api:"isolation"`
 	StatementTimeout time.Duration `api:"statement_timeout_ms"`
 	LockTimeout      time.Duration `api:"lock_timeout_ms"`
@@ -162,7 +164,7 @@ type Statement struct {
 	// Args are strings, numbers, booleans, times, nil, and lists of these. An argument can also be
 	// a [Template] that is one whole value, such as "{{pay.id}}".
 	Args []any
-	// Rows is the number of rows that it must change or return, such as new(1).
+	// Rows is the number of rows that it must change or return.
 	Rows *int
 	// Returns includes its rows in the result.
 	Returns bool

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"handfast/internal/backport"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -241,7 +242,7 @@ func (s *sagaSet) compare(
 				if hasCode(err, "saga_version_taken") && c.isForDevelopment(ctx) {
 					continue
 				} else if err != nil {
-					return changes, err
+					return changes, explainVersionTaken(err)
 				}
 				isOwn := func(d *declaration) bool { return d == own }
 				changes.fresh = slices.DeleteFunc(changes.fresh, isOwn)
@@ -254,6 +255,19 @@ func (s *sagaSet) compare(
 		}
 	}
 	return changes, nil
+}
+
+// explainVersionTaken adds the cure for an old version that has changed only through what it shares
+// with a new one. Raising its number would leave its open runs without functions.
+func explainVersionTaken(err error) error {
+	const cure = "If this is an old version that must stay as it was, give it its own unchanged " +
+		"copy of the input type, and let it start the same versions of other sagas as before: " +
+		"only a new version gets the new type, or starts the new child."
+	problem, ok := backport.AsType[*ProblemError](err)
+	if ok && problem.Code == "saga_version_taken" {
+		problem.Cure = withCure(problem.Cure, cure)
+	}
+	return err
 }
 
 // isForDevelopment reports whether the node says that it replaces a changed version.

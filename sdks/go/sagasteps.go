@@ -290,10 +290,11 @@ type functions[In, Out, T any] struct {
 	// The same functions, as the application has given them.
 	givenDo, givenUndo any
 
-	database *Database[T]
-	needs    []Need
-	output   *reference
-	isStep   bool
+	database  *Database[T]
+	isolation isolationLevel
+	needs     []Need
+	output    *reference
+	isStep    bool
 	// checksInput is set if no other function may have accepted the input before this one.
 	checksInput bool
 	// pauses is set for a step that waits for an operator when its retries are over.
@@ -313,6 +314,7 @@ func (f functions[In, Out, T]) addTo(
 			"WorkerDelivery of a saga without a Resource", branch.Name)
 	}
 	f.database, f.needs = database, needs
+	f.isolation = saga.takeIsolation(&branch, !f.isExternal)
 	f.within = max(branch.Retry.Within, branch.UndoRetry.Within, functionWithin)
 	output := newOutput[In, Out](saga, branch)
 	f.output, f.isStep = output.ref, kind == Step
@@ -342,7 +344,7 @@ func (f functions[In, Out, T]) addTo(
 
 func (f functions[In, Out, T]) answerInTransaction(received *ServiceCall) (settled, error) {
 	ctx := received.Request.Context()
-	return f.database.settle(ctx, received, f.workFor(ctx, received))
+	return f.database.settleIsolated(ctx, f.isolation, received, f.workFor(ctx, received))
 }
 
 func (f functions[In, Out, T]) workFor(ctx context.Context, received *ServiceCall) barrierWork[T] {

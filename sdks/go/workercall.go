@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"handfast/internal/backport"
 	"handfast/internal/transport"
 	"handfast/internal/values"
 	"handfast/internal/wire"
@@ -45,7 +46,7 @@ func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
 		result := wire.WorkerResult{Outcome: "failed"}
 		if failure == nil {
 			result = answer.result()
-		} else if later, ok := errors.AsType[*RetryLaterError](failure); ok {
+		} else if later, ok := backport.AsType[*RetryLaterError](failure); ok {
 			result.Exception = w.describeRetryLater(call, failure)
 			result.RetryAfter = later.afterMs()
 		} else {
@@ -120,13 +121,14 @@ func (f functions[In, Out, T]) answerUnlessCancelled(
 	ctx context.Context, received *ServiceCall,
 ) (workerAnswer, error) {
 	work := f.workFor(ctx, received)
-	result, err := f.database.settle(ctx, received, func(l *local[T], own []byte) ([]byte, error) {
+	unlessCancelled := func(l *local[T], own []byte) ([]byte, error) {
 		answer, err := work(l, own)
-		if _, isRefusal := errors.AsType[*refusal](err); err == nil || isRefusal {
+		if _, isRefusal := backport.AsType[*refusal](err); err == nil || isRefusal {
 			err = cmp.Or(transport.Cause(ctx), err)
 		}
 		return answer, err
-	})
+	}
+	result, err := f.database.settleIsolated(ctx, f.isolation, received, unlessCancelled)
 	return workerAnswer{settled: result}, err
 }
 

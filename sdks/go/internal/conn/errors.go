@@ -25,6 +25,11 @@ func IsMissingTable(err error) bool {
 	return hasCode(err, func(code string) bool { return code == "42P01" || code == "1146" })
 }
 
+// IsMissingRight reports whether err says that the user may not run a statement.
+func IsMissingRight(err error) bool {
+	return hasCode(err, func(code string) bool { return code == "42501" || code == "1142" })
+}
+
 // NeedsFullBegin reports whether MariaDB has refused a lease's quick_begin, without any effect.
 func NeedsFullBegin(err error) bool {
 	return hasCode(err, func(code string) bool { return code == "1231" || code == "1243" })
