@@ -25,6 +25,7 @@ func TestTheManualShowsOnlyCodeThatRunsHere(t *testing.T) {
 	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	code := words(string(must(os.ReadFile("manual_test.go"))))
 	code += words(string(must(os.ReadFile("manualevents_test.go"))))
+	code += words(string(must(os.ReadFile("gin_test.go"))))
 	for _, page := range []string{"../../../docs/reference/go.md", "../README.md"} {
 		text := string(must(os.ReadFile(page)))
 		blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(text, -1)
@@ -65,9 +66,10 @@ func Example_transaction() {
 	fmt.Println(result.Repeated, err)
 
 	result, err = hf.Retry(ctx, handfast.Request{GID: "order-42"}, 5, pay)
-	if aborted, ok := errors.AsType[*handfast.AbortedError](err); ok {
+	var aborted *handfast.AbortedError
+	if errors.As(err, &aborted) {
 		fmt.Println("not paid:", aborted.Code)
-	} else if _, ok := errors.AsType[*handfast.UnknownError](err); ok {
+	} else if errors.As(err, new(*handfast.UnknownError)) {
 		fmt.Println("not known yet: send the order again")
 	} else if err != nil {
 		fmt.Println("not started:", err)
