@@ -2,7 +2,7 @@ package booking;
 
 import dev.handfast.Branch;
 import dev.handfast.Message;
-import dev.handfast.OnExhausted;
+import dev.handfast.ReleaseLocks;
 import dev.handfast.Retry;
 import dev.handfast.Template;
 import dev.handfast.saga.Saga;
@@ -25,11 +25,12 @@ class BookingSaga {
     Database db = Database.of(source);
     Saga<Input> saga =
         Saga.of("booking", 1, Input.class)
+            .edition(2027)
             // One run at a time has the seat, so nobody pays for a seat that another customer gets.
             .locks(Template.of("seat/{{input.seat}}"))
+            .releaseLocks(ReleaseLocks.BEFORE_DELIVERIES)
             .label("customer", Template.of("{{input.customer}}"))
-            .deadline(Duration.ofDays(1))
-            .onExhausted(OnExhausted.PAUSE);
+            .deadline(Duration.ofDays(1));
 
     var quote =
         saga.transaction(
