@@ -1,6 +1,6 @@
 //! The client of a node.
 
-use std::{error::Error as StdError, time::Duration};
+use std::{error::Error as StdError, fmt, time::Duration};
 
 use bytes::Bytes;
 use hyper::{Method, Request, Response, body::Body};
@@ -38,6 +38,14 @@ pub struct Handfast {
     pub(crate) locks: Locks,
 }
 
+impl fmt::Debug for Handfast {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (url, timeout) = (self.link.url(), self.link.timeout);
+        let mut client = f.debug_struct("Handfast");
+        client.field("url", &url).field("timeout", &timeout).finish_non_exhaustive()
+    }
+}
+
 impl Handfast {
     pub(crate) fn new(link: Link) -> Self {
         let locks = Locks::over(Node::new(link.clone()));
@@ -66,8 +74,8 @@ impl Handfast {
         self.link.probe("/readyz").await
     }
 
-    /// Starts a client with more settings than [`connect`](Self::connect): token, CA file and
-    /// timeout.
+    /// Starts a client with more settings than [`connect`](Self::connect), such as its edition,
+    /// token and timeout.
     pub fn builder(url: &str) -> Builder {
         Builder::new(url)
     }

@@ -101,6 +101,8 @@ pub struct Repository<D> {
     snapshots: Option<snapshots::Settings<D>>,
 }
 
+crate::debug::by_name!([D] Repository<D>);
+
 impl<D> Clone for Repository<D> {
     fn clone(&self) -> Self {
         Self { hf: self.hf.clone(), snapshots: self.snapshots }

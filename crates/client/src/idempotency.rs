@@ -51,7 +51,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::{Either as EitherFuture, MapOk, TryFutureExt as _};
 use http_body_util::{Either, Full};
-use hyper::{Method, Request, Response, body::Body, header::HeaderName};
+use hyper::{Method, Request, Response, body::Body, header::HeaderName, http::request::Parts};
 use tower_layer::Layer;
 use tower_service::Service;
 
@@ -68,7 +68,7 @@ pub use self::{
 };
 use self::{
     exchange::{Answer, Exchange, whole},
-    fingerprint::caller,
+    fingerprint::{caller, of_user},
     polling::Polled,
     refusal::Refusal,
     rule::Checked,
@@ -82,19 +82,32 @@ pub type RequestBody<B> = Either<B, Full<Bytes>>;
 /// The body of a response: the service's own, one in memory, or one that is kept while it is sent.
 pub type ResponseBody<B> = Either<B, Either<Full<Bytes>, Streamed>>;
 
+type UserOf = Arc<dyn Fn(&Parts) -> Option<String> + Send + Sync>;
+
 /// A layer that does each request once. See the [module](self).
 #[derive(Clone)]
 pub struct Idempotency<S> {
     store: S,
     rules: Vec<Arc<Checked>>,
     default: Arc<Checked>,
+    /// Rules of which only the routes count.
+    exempt: Vec<Arc<Checked>>,
+    user: Option<UserOf>,
 }
+
+crate::debug::by_name!([S] Idempotency<S>);
 
 impl<S: Store> Idempotency<S> {
     /// A layer over a store, with the default [`Rule`].
     pub fn new(store: S) -> Self {
         let default = Checked::new(Rule::default()).expect("the default rule is right");
-        Self { store, rules: Vec::new(), default: Arc::new(default) }
+        Self {
+            store,
+            rules: Vec::new(),
+            default: Arc::new(default),
+            exempt: Vec::new(),
+            user: None,
+        }
     }
 
     /// Adds a rule. Of several that apply to a request, the first one counts. Where none applies,
@@ -106,6 +119,31 @@ impl<S: Store> Idempotency<S> {
         let rule = Checked::new(rule)?;
         self.rules.iter().try_for_each(|earlier| rule.check_after(earlier))?;
         self.rules.push(Arc::new(rule));
+        Ok(self)
+    }
+
+    /// Tells callers apart by the id of the authenticated user, so that a retry with a renewed
+    /// token or another cookie gets the stored response. If `user` returns `None` or an empty id,
+    /// the rule's [`caller`](Rule::caller) applies.
+    ///
+    /// The layer that authenticates must run first, so add it to the router after this one.
+    #[must_use]
+    pub fn user(mut self, user: impl Fn(&Parts) -> Option<String> + Send + Sync + 'static) -> Self {
+        self.user = Some(Arc::new(user));
+        self
+    }
+
+    /// Passes the requests of a [route](Rule::route) on untouched, such as `POST /login`, whatever
+    /// their key and the rules say.
+    ///
+    /// # Errors
+    /// The route is empty or wrong.
+    pub fn exempt(mut self, route: &str) -> Result<Self, BadRule> {
+        if route.is_empty() {
+            let why = "an empty route would exempt all requests; give a path".into();
+            return Err(BadRule { route: String::new(), field: "route", why });
+        }
+        self.exempt.push(Checked::new(Rule { route: route.into(), ..Rule::default() })?.into());
         Ok(self)
     }
 
@@ -129,6 +167,8 @@ pub struct IdempotencyService<S, H> {
     keys: Idempotency<S>,
     service: H,
 }
+
+crate::debug::by_name!([S, H] IdempotencyService<S, H>);
 
 /// Whether the layer does this request once: it has a key, and a method that changes something. Its
 /// body is then read before it runs, unless it has a [`BodyDigest`]. If rules name other headers
@@ -156,6 +196,9 @@ impl<S> Idempotency<S> {
             let rule = self.rule_of(&polled.method, &polled.path);
             return Way::Poll(polled, rule);
         }
+        if self.exempt.iter().any(|route| route.applies(method, path)) {
+            return Way::Pass;
+        }
         let rule = self.rule_of(method, path);
         if changes(method) && request.headers().contains_key(&rule.key_header) {
             return Way::Exchange(rule);
@@ -164,6 +207,11 @@ impl<S> Idempotency<S> {
             true => Way::Refuse(Refusal::NoKey, rule),
             false => Way::Pass,
         }
+    }
+
+    fn caller_of(&self, rule: &Checked, head: &Parts) -> Option<String> {
+        let user = self.user.as_ref().and_then(|user| user(head)).filter(|id| !id.is_empty());
+        user.map(|id| of_user(&id)).or_else(|| caller(rule, &head.headers))
     }
 
     fn rule_of(&self, method: &Method, path: &str) -> Arc<Checked> {
@@ -203,13 +251,16 @@ where
                 Box::pin(async move { Ok(whole(refusal.under(&rule.rule))) })
             }
             Way::Poll(polled, rule) => {
-                let caller = caller(&rule, request.headers());
+                let caller = self.keys.caller_of(&rule, &request.into_parts().0);
                 let answer = polled.answer(self.keys.store.clone(), rule, caller);
                 Box::pin(async move { Ok(whole(answer.await)) })
             }
             Way::Exchange(rule) => {
                 let (store, service) = (self.keys.store.clone(), self.service.clone());
-                Box::pin(Exchange { store, rule, service }.answer(request))
+                let (head, body) = request.into_parts();
+                let caller = self.keys.caller_of(&rule, &head);
+                let request = Request::from_parts(head, body);
+                Box::pin(Exchange { store, rule, service }.answer(request, caller))
             }
         };
         EitherFuture::Right(own)

@@ -6,7 +6,7 @@
 //! use handfast_client::{Handfast, Outcome, params};
 //!
 //! # async fn transfer() -> Result<(), handfast_client::Error> {
-//! let hf = Handfast::connect("http://127.0.0.1:7400").await?.with_literal_strings();
+//! let hf = Handfast::builder("http://127.0.0.1:7400").edition(2027).build()?;
 //! let outcome = hf
 //!     .transaction("order-42")
 //!     .sql("debit", "checking", "UPDATE account SET balance = balance - $1 WHERE id = $2",
@@ -31,10 +31,15 @@
 //! may have happened, the result is an [`Outcome`]. An unknown result is [`Outcome::Unknown`],
 //! never an error.
 
+#![warn(missing_debug_implementations)]
+
 pub mod barrier;
+mod causes;
 mod client;
 mod connection;
+mod debug;
 pub mod decider;
+mod edition;
 mod events;
 pub mod fence;
 #[cfg(feature = "idempotency")]
@@ -51,6 +56,7 @@ mod operations;
 pub mod outbox;
 #[cfg(feature = "participant")]
 pub mod participant;
+pub mod prelude;
 #[cfg(any(
     feature = "projection-mysql",
     feature = "projection-postgres",
@@ -61,9 +67,12 @@ pub mod projection;
 mod redis_server;
 pub mod session;
 mod shard;
+mod shutdown;
 #[cfg(feature = "signature")]
 pub mod signature;
 mod sql_file;
+#[doc(hidden)]
+pub mod tables;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod transactions;
@@ -83,7 +92,8 @@ pub use handfast_wire::template;
 pub use operations::backup::Backup;
 pub use operations::operate::{BulkCommand, Command};
 pub use shard::{Shard, ShardValue};
-pub use transactions::block::Ran;
+pub use shutdown::shutdown_signal;
+pub use transactions::block::{BlockError, Ran};
 pub use transactions::cut::Cut;
 pub use transactions::open::{Adding, NotDone, Open};
 pub use transactions::outcome::{Abort, Error, NoOutput, Outcome, Unknown};

@@ -77,6 +77,10 @@ const WAIT: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Locks(Arc<Keeper>);
 
+crate::debug::by_name!(Locks);
+#[cfg(feature = "locks-postgres")]
+crate::debug::by_name!(Postgres);
+
 /// A lock by its name, not acquired yet.
 #[derive(Clone)]
 #[must_use = "a lock is acquired when `acquire` is called"]
@@ -86,6 +90,8 @@ pub struct Lock {
     wait: Duration,
     least: Guarantee,
 }
+
+crate::debug::by_name!(Lock);
 
 impl Handfast {
     /// A lock by its name, such as `orders/42`. Set how to hold it, then call

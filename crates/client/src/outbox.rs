@@ -66,6 +66,8 @@ pub struct WithCommit<'c> {
     db: Box<dyn Driver + 'c>,
 }
 
+crate::debug::by_name!([] WithCommit<'_>);
+
 impl Handfast {
     /// Requests that take effect if and only if the transaction of `db` commits. This neither
     /// begins nor ends a transaction, and sends nothing to the node.

@@ -8,19 +8,18 @@
 //! ```no_run
 //! # #[cfg(feature = "barrier-sqlx-postgres")]
 //! # mod example {
-//! use handfast_client::{Handfast, participant::{Emit, Incoming}};
+//! use handfast_client::prelude::*;
 //!
-//! # type Error = Box<dyn std::error::Error + Send + Sync>;
 //! async fn payments(hf: Handfast, pool: sqlx::PgPool) -> Result<(), Error> {
 //!     let payment = hf.participant("payment");
-//!     hf.group("payment").worker("").run(async |taken| -> Result<(), Error> {
+//!     let consumer = hf.group("payment").worker("").wait_for_database(&pool);
+//!     consumer.consume_until(shutdown_signal(), async move |taken| -> Result<(), BoxError> {
 //!         let event = Incoming::from(taken.event);
 //!         payment.handle(&event, pool.begin().await?, async |db| {
 //!             sqlx::query("INSERT INTO paid VALUES ($1)").bind(&event.subject).execute(db).await?;
 //!             Ok(vec![Emit::new("payments", "PaymentCompleted", event.subject.clone())])
 //!         }).await
-//!     }).await?;
-//!     Ok(())
+//!     }).await
 //! }
 //! # }
 //! ```
@@ -55,6 +54,8 @@ pub struct Participant {
     /// The resource and the destination, unless it publishes to the event store.
     broker: Option<(String, String)>,
 }
+
+crate::debug::by_name!(Participant, name);
 
 /// An event that a handler emits.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

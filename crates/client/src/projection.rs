@@ -47,10 +47,16 @@ mod database;
 mod projector;
 mod versions;
 
+use std::panic::AssertUnwindSafe;
+
+use futures_util::FutureExt as _;
 use sqlx::AssertSqlSafe;
 
 pub use self::{database::Database, projector::Projector};
-use crate::wire::{EventFilter, StoredEvent};
+use crate::{
+    causes::panic_message,
+    wire::{EventFilter, StoredEvent},
+};
 
 /// Any error of a projection's own code.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -92,6 +98,12 @@ pub trait Projection: Send + Sync {
             text.replace(&format!("{{{table}}}"), &versions::table(table, Self::VERSION))
         }))
     }
+}
+
+/// Runs a projection's own code. After a panic, its transaction is rolled back as after an error.
+async fn catching_panics<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
+    let ended = AssertUnwindSafe(work).catch_unwind().await;
+    ended.map_err(|payload| format!("panic: {}", panic_message(&*payload)).into())
 }
 
 /// Why a projection does not get on.

@@ -138,6 +138,8 @@ pub struct Joined<L> {
     decide: Vec<String>,
 }
 
+crate::debug::by_name!([L] Joined<L>);
+
 impl Open {
     /// Adds a session branch at the database `resource`, and begins it on a connection to that
     /// database. The work must not commit or roll back; for what may fail, use a
@@ -284,6 +286,8 @@ impl<L: Local> DerefMut for Joined<L> {
 /// Dropping it ends its transaction.
 #[must_use = "the connection leaves the cut when this is dropped"]
 pub struct Reading<L>(Borrowed<L>);
+
+crate::debug::by_name!([L] Reading<L>);
 
 impl Cut {
     /// Begins a transaction in the cut, on a connection to the database `resource`.

@@ -27,6 +27,8 @@ pub struct Shard {
     link: Link,
 }
 
+crate::debug::by_name!(Shard);
+
 impl Shard {
     pub(crate) fn new(link: Link) -> Self {
         Self { link }

@@ -151,6 +151,8 @@ pub struct Verifier {
     tolerance: Duration,
 }
 
+crate::debug::by_name!(Verifier, tolerance);
+
 impl Verifier {
     /// Accepts calls that were signed with this secret, at most [`TOLERANCE`] from now.
     pub fn new(secret: impl Into<Vec<u8>>) -> Self {

@@ -24,7 +24,7 @@
 //! }
 //!
 //! # async fn example(hf: Handfast) -> Result<(), Box<dyn std::error::Error>> {
-//! let mut order = Saga::<Order>::new("order", 1);
+//! let mut order = Saga::<Order>::new("order", 1).edition(2027);
 //! let receipt = order.external("charge", charge).undo(refund).output();
 //!
 //! let worker = hf.worker().saga(&order).start().await?;
@@ -46,8 +46,10 @@ mod context;
 mod database;
 mod declaration;
 mod failure;
+mod fallible;
 mod handle;
 mod held;
+mod next_step;
 mod old_rows;
 #[cfg(any(
     feature = "barrier-sqlx-mysql",
@@ -57,6 +59,7 @@ mod old_rows;
 mod outbox;
 mod polls;
 mod protocol;
+mod refusal;
 mod register;
 mod retry_later;
 mod saga;
@@ -70,7 +73,10 @@ pub use self::{
     context::{AbortReason, Cancellation, Context},
     database::{Connection, Database, SendFunction},
     failure::Failure,
+    fallible::FallibleFunction,
     handle::{Worker, WorkerBuilder, WorkerError},
+    next_step::{NextStep, Outputs},
+    refusal::Refusal,
     retry_later::RetryLater,
     saga::Saga,
     start::Block,

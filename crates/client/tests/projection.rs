@@ -14,6 +14,8 @@ use crate::{
     decider::{name, node},
 };
 
+const PANICS_AT: i64 = 3;
+
 trait Db: Database {
     const PROJECTION: &'static str;
 
@@ -58,6 +60,7 @@ impl<D: Db, const V: u32> Projection for Seen<D, V> {
         let rows: Vec<_> = events.iter().map(|one| format!("({}, {V})", one.data.text())).collect();
         D::execute(db, Self::sql("INSERT INTO {seen} (n, v) VALUES ").0 + &rows.join(",")).await?;
         match events.iter().any(|event| event.data.read().ok() == self.fails_at) {
+            true if self.fails_at == Some(PANICS_AT) => panic!("out of paper"),
             true => Err("a bug".into()),
             false => Ok(()),
         }
@@ -124,6 +127,14 @@ impl<D: Db> World<D> {
         self.shows(100, 2);
     }
 
+    async fn a_panic_is_the_error_of_its_event(self) {
+        self.projector::<1>(None).catch_up().await.unwrap();
+        self.append(0..10).await;
+        let failed = self.projector::<1>(Some(PANICS_AT)).catch_up().await.unwrap_err();
+        assert!(failed.to_string().ends_with("not applied: panic: out of paper"), "{failed}");
+        self.shows(PANICS_AT, 1);
+    }
+
     async fn a_new_version_takes_over_when_it_is_complete(self) {
         let old = self.projector::<1>(None);
         let last = self.append(0..1_000).await;
@@ -180,7 +191,7 @@ macro_rules! suite {
         suite!($module, $database, $bed:
             several_processes_apply_each_event_once, an_event_that_fails_is_named_and_never_skipped,
             a_new_version_takes_over_when_it_is_complete, a_table_of_the_user_is_never_replaced,
-            cut_off_anywhere_it_holds_each_event_once);
+            cut_off_anywhere_it_holds_each_event_once, a_panic_is_the_error_of_its_event);
     };
     ($module:ident, $database:ty, $bed:path: $($case:ident),*) => {
         mod $module {
@@ -210,6 +221,26 @@ macro_rules! suite {
 suite!(postgres, sqlx::Postgres, beds::sqlx_postgres);
 suite!(mysql, sqlx::MySql, beds::sqlx_mysql);
 suite!(sqlite, sqlx::Sqlite, beds::sqlx_sqlite);
+
+#[test]
+fn an_existing_table_needs_no_right_to_create() {
+    let Some((bed, hf)) = beds::sqlx_postgres("rights").zip(node()) else { return };
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let pool = Pool::<sqlx::Postgres>::connect(&bed.url).await.unwrap();
+        let mut world = World { hf, bed, pool, tag: name() };
+        world.projector::<1>(None).catch_up().await.unwrap();
+        // Every server has this role, which may use the schema but create nothing in it.
+        let (schema, role) = (world.bed.name(), "pg_read_all_data");
+        let grant = format!("GRANT INSERT, UPDATE ON ALL TABLES IN SCHEMA {schema} TO {role}");
+        world.execute(&grant).await.unwrap();
+        let options = world.pool.connect_options().as_ref().clone().options([("role", role)]);
+        world.pool = Pool::connect_lazy_with(options);
+        assert!(world.execute("CREATE TABLE other (v bigint)").await.is_err());
+        world.append(0..5).await;
+        world.projector::<1>(None).catch_up().await.unwrap();
+        world.shows(5, 1);
+    });
+}
 
 /// Users run it in a task.
 #[allow(dead_code, reason = "it only has to compile")]

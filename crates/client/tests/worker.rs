@@ -1,5 +1,8 @@
 //! Sagas in workers. The conformance suite has the faults; here are Rust's types and drivers.
 
 mod declarations;
+mod isolation;
 mod limits;
 mod runs;
+mod signatures;
+mod versions;

@@ -5,6 +5,7 @@ pub(crate) use handfast_wire::header::one;
 use handfast_wire::header::unquoted;
 use hyper::HeaderMap;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 /// The maximum length of a gid or branch, in bytes.
 const NAME_BYTES_MAX: usize = 64;
@@ -122,6 +123,18 @@ impl Call {
     pub fn key(&self) -> &str {
         &self.key
     }
+
+    /// A UUID for a provider, which is the same for all calls of the branch, also for its undo. A
+    /// worker's function gets the same from its context.
+    pub fn uuid_key(&self) -> String {
+        uuid_of(&format!("{}/{}", self.gid, self.branch))
+    }
+}
+
+/// The UUID that all SDKs make of a step's key. Some providers accept only version 4.
+pub(crate) fn uuid_of(key: &str) -> String {
+    let digest = Sha256::digest(key);
+    uuid::Builder::from_random_bytes(std::array::from_fn(|at| digest[at])).into_uuid().to_string()
 }
 
 impl CallKind {

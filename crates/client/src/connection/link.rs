@@ -17,6 +17,7 @@ use super::http::{
 };
 use crate::{
     Error, Handfast, Shard,
+    edition::Edition,
     transactions::strings::{Strings, untagged},
     wire::{Extended, Labels},
 };
@@ -41,30 +42,42 @@ pub struct Builder {
     token_file: Option<PathBuf>,
     ca_file: Option<PathBuf>,
     timeout: Duration,
-    strings: Strings,
-    starts_without_node: bool,
+    edition: Option<u16>,
+    has_literal_strings: Option<bool>,
+    starts_without_node: Option<bool>,
     fails_fast: bool,
 }
 
+crate::debug::by_name!(Builder, timeout, edition);
+
 impl Builder {
     pub(crate) fn new(url: &str) -> Self {
-        let (url, strings) = (url.into(), Strings::default());
         let (token, token_file, ca_file) = Default::default();
         Self {
-            url,
+            url: url.into(),
             service: None,
             token,
             token_file,
             ca_file,
             timeout: TIMEOUT,
-            strings,
-            starts_without_node: false,
+            edition: None,
+            has_literal_strings: None,
+            starts_without_node: None,
             fails_fast: false,
         }
     }
 
     pub(crate) fn in_process(service: Carrier) -> Self {
         Self { service: Some(service), ..Self::new(IN_PROCESS) }
+    }
+
+    /// Chooses the safe defaults of a year; the only edition is 2027. It turns on
+    /// [`literal_strings`](Self::literal_strings) and
+    /// [`start_without_node`](Self::start_without_node), and its workers remove the barrier's rows
+    /// after 3 days. An option that you set wins, in any order. It changes no stored definition.
+    pub fn edition(mut self, year: u16) -> Self {
+        self.edition = Some(year);
+        self
     }
 
     /// The bearer token, if the node requires one.
@@ -94,17 +107,19 @@ impl Builder {
     }
 
     /// Whether plain strings in transactions arrive unchanged, so that `{{` in a user's text is
-    /// safe. Only the results of [`template()`](crate::template()) are templates then. Default
-    /// false: the node reads `{{` in any call, message or event as a template.
+    /// safe. Only the results of [`template()`](crate::template()) are templates then. Without
+    /// an [edition](Self::edition), the node by default reads `{{` in any call, message or event as
+    /// a template.
     pub fn literal_strings(mut self, are_literal: bool) -> Self {
-        self.strings.are_literal = are_literal;
+        self.has_literal_strings = Some(are_literal);
         self
     }
 
     /// Whether `start` of a worker of sagas succeeds while the node is down. The worker then
-    /// connects and stores its sagas in the background. Default false: `start` fails.
+    /// connects and stores its sagas in the background. Without an [edition](Self::edition),
+    /// `start` by default fails.
     pub fn start_without_node(mut self, starts: bool) -> Self {
-        self.starts_without_node = starts;
+        self.starts_without_node = Some(starts);
         self
     }
 
@@ -121,7 +136,7 @@ impl Builder {
     /// Creates the client. It does not connect, so the node may be down.
     ///
     /// # Errors
-    /// The address, token or CA file cannot be used.
+    /// The address, token or CA file cannot be used, or the edition is unknown.
     pub fn build(self) -> Result<Handfast, Error> {
         self.link().map(Handfast::new)
     }
@@ -138,6 +153,9 @@ impl Builder {
     }
 
     fn link(self) -> Result<Link, Error> {
+        let edition = Edition::of(self.edition).map_err(Error::Setup)?;
+        let mut strings = Strings::default();
+        strings.are_literal = self.has_literal_strings.unwrap_or(edition.has_literal_strings);
         let bases = addresses(&self.url)?;
         let token = crate::connection::http::Token::new(self.token, self.token_file)?;
         let carrier = match self.service {
@@ -152,9 +170,10 @@ impl Builder {
             timeout: self.timeout,
             headers: HeaderMap::new(),
             reason: None,
-            strings: self.strings,
+            strings,
+            edition,
             labels: Labels::new(),
-            starts_without_node: self.starts_without_node,
+            starts_without_node: self.starts_without_node.unwrap_or(edition.starts_without_node),
             keeps_retries: false,
         })
     }
@@ -196,6 +215,8 @@ pub(crate) struct Link {
     pub headers: HeaderMap,
     pub reason: Option<HeaderValue>,
     pub strings: Strings,
+    #[cfg_attr(not(feature = "worker"), allow(dead_code))]
+    pub edition: Edition,
     /// The labels of the transactions that are begun.
     pub labels: Labels,
     #[cfg_attr(not(feature = "worker"), allow(dead_code))]

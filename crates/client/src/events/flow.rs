@@ -29,6 +29,8 @@ pub struct Flows {
     link: Link,
 }
 
+crate::debug::by_name!(Flows);
+
 impl Handfast {
     /// The flows that the node follows.
     pub fn flows(&self) -> Flows {

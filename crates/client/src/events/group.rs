@@ -41,6 +41,8 @@ pub struct Group {
     name: String,
 }
 
+crate::debug::by_name!(Group, name);
+
 impl Handfast {
     /// The consumer group with this name. It need not exist yet.
     pub fn group(&self, name: impl Into<String>) -> Group {

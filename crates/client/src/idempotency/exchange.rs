@@ -14,7 +14,7 @@ use tower_service::Service;
 use super::{
     Begun, BodyDigest, KEY, RequestBody, ResponseBody, Store, StoreError,
     answer::{accepted, mark_lost, replayed},
-    fingerprint::{self, Fingerprint, caller, fingerprint, without_fields},
+    fingerprint::{self, Fingerprint, fingerprint, without_fields},
     polling::Polled,
     refusal::Refusal,
     rule::{Checked, IfRunning},
@@ -81,7 +81,11 @@ fn take<B>(offer: &Offer<B>) -> Option<Request<RequestBody<B>>> {
 }
 
 impl<S: Store, H> Exchange<S, H> {
-    pub async fn answer<B, R>(self, request: Request<B>) -> Answer<R, H::Error>
+    pub async fn answer<B, R>(
+        self,
+        request: Request<B>,
+        caller: Option<String>,
+    ) -> Answer<R, H::Error>
     where
         H: Service<Request<RequestBody<B>>, Response = Response<R>> + Send + 'static,
         H::Future: Send,
@@ -91,7 +95,7 @@ impl<S: Store, H> Exchange<S, H> {
     {
         let rule = Arc::clone(&self.rule);
         let refuse = |refusal: Refusal| Ok(whole(refusal.under(&rule.rule)));
-        let Asked { key, begin, is_whole, request } = match read(&rule, request).await {
+        let Asked { key, begin, is_whole, request } = match read(&rule, request, caller).await {
             Ok(asked) => asked,
             Err(refusal) => return refuse(refusal),
         };
@@ -165,14 +169,17 @@ pub async fn call<H: Service<Q>, Q>(service: &mut H, request: Q) -> Result<H::Re
 }
 
 /// Reads a request to its end, so that a caller that hangs up before has begun nothing.
-async fn read<B>(checked: &Checked, request: Request<B>) -> Result<Asked<B>, Refusal>
+async fn read<B>(
+    checked: &Checked,
+    request: Request<B>,
+    caller: Option<String>,
+) -> Result<Asked<B>, Refusal>
 where
     B: Body<Data = Bytes, Error: Into<BoxError>>,
 {
     let rule = &checked.rule;
     let (head, body) = request.into_parts();
     let key = key(checked, &head.headers).map_err(Refusal::BadKey)?;
-    let caller = caller(checked, &head.headers);
     if caller.is_none() && rule.caller_required {
         return Err(Refusal::NoCaller(rule.caller.join(", ")));
     }

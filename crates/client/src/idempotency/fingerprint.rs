@@ -123,6 +123,14 @@ pub fn caller(rule: &Checked, headers: &HeaderMap) -> Option<String> {
     is_known.then(|| text_of(digest))
 }
 
+/// Who sends a request, by the user's id. A digest of headers begins with the byte 0 or 1, so no
+/// header can give the same.
+pub fn of_user(id: &str) -> String {
+    let mut digest = Sha256::new_with_prefix([2]);
+    add(&mut digest, id.as_bytes());
+    text_of(digest)
+}
+
 fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
     let all =
         headers.get_all(COOKIE).iter().flat_map(|value| value.as_bytes().split(|b| *b == b';'));

@@ -32,6 +32,8 @@ const KEYS_MAX: usize = 100_000;
 #[derive(Clone, Default)]
 pub struct Memory(Arc<Shared>);
 
+crate::debug::by_name!(Memory);
+
 #[derive(Default)]
 struct Shared {
     keys: Mutex<Keys>,

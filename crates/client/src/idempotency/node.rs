@@ -35,6 +35,8 @@ pub struct Node {
     lost: Arc<Semaphore>,
 }
 
+crate::debug::by_name!(Node, scope);
+
 impl Node {
     /// Keys at the client's node.
     ///

@@ -46,6 +46,8 @@ pub struct Redis {
     prefix: Arc<str>,
 }
 
+crate::debug::by_name!(Redis);
+
 impl Redis {
     /// Keys in the server at this address, such as `redis://10.0.0.1:6379`. It connects with the
     /// first request.

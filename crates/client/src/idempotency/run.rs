@@ -39,6 +39,8 @@ const RETRY_MOST: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct Run(Arc<Inner>);
 
+crate::debug::by_name!(Run);
+
 struct Inner {
     grant: Arc<Grant>,
     /// It ends when another run has taken the place of this one.

@@ -34,6 +34,8 @@ use crate::{
 #[non_exhaustive]
 pub struct JoinLayer(Handfast);
 
+crate::debug::by_name!(JoinLayer);
+
 impl JoinLayer {
     /// A layer that adds branches with this client, and so with its token.
     pub fn new(handfast: Handfast) -> Self {
@@ -56,6 +58,8 @@ pub struct JoinService<S> {
     handfast: Handfast,
     service: S,
 }
+
+crate::debug::by_name!([S] JoinService<S>);
 
 impl<S, B> Service<Request<B>> for JoinService<S>
 where

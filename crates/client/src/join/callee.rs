@@ -15,6 +15,8 @@ use crate::{
 #[non_exhaustive]
 pub struct Callee(pub(crate) Open);
 
+crate::debug::by_name!(Callee);
+
 impl Callee {
     /// The gid of the transaction.
     pub fn gid(&self) -> &str {

@@ -47,6 +47,8 @@ use crate::{
 #[derive(Clone)]
 pub struct Etcd(Arc<Cluster>);
 
+crate::debug::by_name!(Etcd);
+
 struct Cluster {
     members: Vec<Arc<Transport>>,
     /// The addresses of all members.

@@ -28,6 +28,8 @@ pub struct Lease {
     held: Arc<Held>,
 }
 
+crate::debug::by_name!(Lease);
+
 /// The lock was lost before the work under it had ended, so the work was cut off.
 ///
 /// A part of the work may be done, or all of it, and others may hold the lock now. Look at what is

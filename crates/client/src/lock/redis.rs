@@ -44,6 +44,8 @@ pub struct Redis {
     url: String,
 }
 
+crate::debug::by_name!(Redis);
+
 /// What the servers answered to a script.
 #[derive(Default)]
 struct Answers {

@@ -44,6 +44,8 @@ pub struct ZooKeeper {
     leases: Leases<Held>,
 }
 
+crate::debug::by_name!(ZooKeeper);
+
 /// A lease. It is given back when this is dropped.
 struct Held {
     place: Place,

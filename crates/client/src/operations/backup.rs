@@ -25,6 +25,8 @@ pub struct Backup {
     body: Body,
 }
 
+crate::debug::by_name!(Backup);
+
 impl Handfast {
     /// Begins a backup of the node, or of a proxy at its admin address. Needs the role `operate`.
     ///

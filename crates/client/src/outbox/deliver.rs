@@ -14,6 +14,8 @@ pub struct Delivering<'w> {
     delivery: Box<Delivery>,
 }
 
+crate::debug::by_name!([] Delivering<'_>);
+
 impl WithCommit<'_> {
     /// Makes a call after the commit, and repeats it until it succeeds.
     pub fn deliver(&mut self, resource: &str, act: impl Into<Call>) -> Delivering<'_> {

@@ -47,6 +47,8 @@ pub struct Starting<'w> {
     start: Result<Start, Error>,
 }
 
+crate::debug::by_name!([] Starting<'_>);
+
 impl WithCommit<'_> {
     /// Starts a run of a saga, which the node need not have stored yet. With `None`, the run gets a
     /// new gid. A saga in code gives its version, labels and delay.

@@ -9,12 +9,13 @@ use tokio::{
 };
 
 use super::{
-    Connection, Error, Projection,
+    Connection, Error, Projection, catching_panics,
     database::Dialect as _,
     versions::{self, Row, State},
 };
 use crate::{
     Handfast,
+    causes::append_causes,
     connection::backoff::Backoff,
     transactions::transaction::ms,
     wire::{EventFilter, EventPage, ProjectionProgress},
@@ -41,6 +42,8 @@ pub struct Projector<P: Projection> {
     progress: watch::Sender<Option<ProjectionProgress>>,
 }
 
+crate::debug::by_name!([P: Projection] Projector<P>);
+
 impl Handfast {
     /// Computes tables in a database from this node's events.
     pub fn projector<P: Projection>(&self, projection: P, pool: Pool<P::Database>) -> Projector<P> {
@@ -51,8 +54,8 @@ impl Handfast {
 impl<P: Projection> Projector<P> {
     /// Applies events as they come, until a later version has taken over.
     ///
-    /// It never skips an event. After an error of the node, the database or the projection, it
-    /// tries again; the error is logged, and `handfast projection ls` shows it.
+    /// It never skips an event. After an error of the node, the database or the projection, and
+    /// after a panic, it tries again; the error is logged, and `handfast projection ls` shows it.
     ///
     /// # Errors
     /// Trying again cannot help: [`Error::Setup`], the node refuses the token or the filter, or it
@@ -72,7 +75,8 @@ impl<P: Projection> Projector<P> {
                     }
                     Err(error) => error,
                 };
-                tracing::warn!(projection = P::NAME, %error, "the projection tries again");
+                let why = describe(&error);
+                tracing::warn!(projection = P::NAME, error = %why, "the projection tries again");
                 if self.note_error(&error) {
                     backoff.reset();
                 }
@@ -80,6 +84,18 @@ impl<P: Projection> Projector<P> {
             }
         };
         self.reporting(work).await
+    }
+
+    /// As [`run`](Self::run), but it also ends when `end` is ready. It owns the projector, so it
+    /// can be given to `tokio::spawn`.
+    ///
+    /// # Errors
+    /// As for [`run`](Self::run).
+    pub async fn run_until(self, end: impl Future<Output = ()>) -> Result<(), Error> {
+        tokio::select! {
+            ended = self.run() => ended,
+            () = end => Ok(()),
+        }
     }
 
     /// Applies the events that are there now, and returns its position. Readers see this version
@@ -184,7 +200,8 @@ impl<P: Projection> Projector<P> {
         let upcast = self.projection.filter().upcast;
         let checked = page.events.iter().try_for_each(|event| upcast.check(event));
         checked.map_err(|why| failed(why.into()))?;
-        self.projection.apply(db, &page.events).await.map_err(failed)
+        let applied = async { self.projection.apply(db, &page.events).await };
+        catching_panics(applied).await.flatten().map_err(failed)
     }
 
     /// If it `waits`, it passes over events of others for a while, which saves a commit for each.
@@ -230,8 +247,7 @@ impl<P: Projection> Projector<P> {
             if let Error::Create(_) = error {
                 now.get_or_insert_default().version = P::VERSION;
             }
-            is_first =
-                now.as_mut().is_some_and(|now| now.error.replace(error.to_string()).is_none());
+            is_first = now.as_mut().is_some_and(|now| now.error.replace(describe(error)).is_none());
         });
         is_first
     }
@@ -262,5 +278,15 @@ impl<P: Projection> Projector<P> {
         if let Err(error) = once.report_projection(P::NAME, &progress).await {
             tracing::debug!(projection = P::NAME, %error, "its progress was not reported");
         }
+    }
+}
+
+/// The error with all its causes.
+fn describe(error: &Error) -> String {
+    match error {
+        Error::Create(cause) | Error::Apply { cause, .. } => {
+            append_causes(error.to_string(), &**cause)
+        }
+        _ => append_causes(error.to_string(), error),
     }
 }

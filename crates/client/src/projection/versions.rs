@@ -6,11 +6,14 @@
 
 use sqlx::{Connection as _, Pool, Transaction, pool::PoolConnection};
 
-use super::{Connection, Error, Projection, database::Dialect};
+use super::{Connection, Error, Projection, catching_panics, database::Dialect};
 use crate::sql_file::part;
 
 /// With its version, the name of a table must fit into PostgreSQL's 63 bytes.
 const NAME_BYTES_MAX: usize = 48;
+
+/// Succeeds if the table exists. Creating it needs more rights, even if it does.
+const PROBE_TABLE: &str = "SELECT 1 FROM handfast_projection WHERE 1 = 0";
 
 /// A version of a projection.
 #[derive(Clone, Debug)]
@@ -81,14 +84,19 @@ pub(super) async fn open<P: Projection>(
         )));
     }
     let mut db = pool.acquire().await?;
+    // In PostgreSQL, its failure would abort the transaction.
+    let has_table = P::Database::run(&mut db, PROBE_TABLE.into()).await.is_ok();
     let mut tx = alone(&mut db).await?;
-    run::<P>(&mut tx, "schema", &[]).await?;
+    if !has_table {
+        run::<P>(&mut tx, "schema", &[]).await?;
+    }
     let all = select::<P>(&mut tx, "all").await?;
     check_others::<P>(&all)?;
     if !all.iter().any(|row| row.name == P::NAME && row.version == P::VERSION) {
         // In MySQL, a crash may have left them.
         drop_tables::<P>(&mut tx, P::TABLES, P::VERSION).await?;
-        projection.create(&mut tx).await.map_err(Error::Create)?;
+        let created = async { projection.create(&mut tx).await };
+        catching_panics(created).await.flatten().map_err(Error::Create)?;
         run::<P>(&mut tx, "insert", &[("{tables}", &P::TABLES.join(" "))]).await?;
     }
     let row = lock::<P>(&mut tx).await?;

@@ -92,6 +92,8 @@ pub struct Borrowed<L> {
     pub pool: Option<(IntoPooled<L>, IsExhausted)>,
 }
 
+crate::debug::by_name!([L] Borrowed<L>);
+
 const PRESENT: &str = "it is taken only at the end";
 
 #[allow(dead_code, reason = "only the drivers use all of it")]

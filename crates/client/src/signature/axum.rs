@@ -15,6 +15,8 @@ use crate::wire::axum::problem;
 /// missing there. In that case, use [`Verifier::verify`] in front of the router.
 pub struct Signed(pub Bytes);
 
+crate::debug::by_name!(Signed);
+
 impl<S> FromRequest<S> for Signed
 where
     S: Send + Sync,
@@ -35,6 +37,7 @@ where
 }
 
 /// Why a body was not accepted. Nothing has happened.
+#[derive(Debug)]
 pub enum Refused {
     /// The body could not be read, or is too long.
     Unread(Response),

@@ -130,6 +130,8 @@ pub struct Services {
     within: Duration,
 }
 
+crate::debug::by_name!(Services);
+
 impl Services {
     /// A client without services. Add them with [`at`](Self::at).
     ///

@@ -6,14 +6,14 @@ use uuid::Uuid;
 
 use super::start::in_block;
 use crate::{
-    Error, Handfast, NotDone, Open, Outcome,
+    Abort, Error, Handfast, NotDone, Open, Outcome, Unknown,
     client::REUSED,
     connection::http::Call,
     session::{
         kept::Keeper,
         lease::{self, Start},
     },
-    wire::BeginTransaction,
+    wire::{self, BeginTransaction},
 };
 
 /// With this header, a node that has leases for the client responds with [`TAKE_LEASE`].
@@ -33,6 +33,42 @@ pub struct Ran<T, E> {
     /// What the block returned. `None` if it did not run: another run has the gid, or the
     /// transaction did not open.
     pub returned: Option<Result<T, E>>,
+}
+
+impl<T, E> Ran<T, E> {
+    /// The block's value, if the block has returned one and its transaction has committed.
+    ///
+    /// # Errors
+    /// Any other end. Only [`BlockError::Failed`] and [`BlockError::Aborted`] mean that nothing
+    /// happens.
+    pub fn into_result(self) -> Result<T, BlockError<E>> {
+        match (self.outcome, self.returned) {
+            (Outcome::Committed(_), Some(Ok(value))) => Ok(value),
+            (Outcome::Committed(it), _) => Err(BlockError::AlreadyCommitted(it.into())),
+            (Outcome::Aborted(_), Some(Err(error))) => Err(BlockError::Failed(error)),
+            (Outcome::Aborted(abort), _) => Err(BlockError::Aborted(abort.into())),
+            (Outcome::Unknown(unknown), _) => Err(BlockError::Unknown(unknown.into())),
+        }
+    }
+}
+
+/// Why a block with the error type `E` has no committed value.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BlockError<E> {
+    /// The block has returned this error, and the transaction has aborted.
+    #[error("{0}")]
+    Failed(E),
+    /// The transaction has aborted, though the block has not failed.
+    #[error("the transaction has aborted: {}", .0.message)]
+    Aborted(Box<Abort>),
+    /// The transaction may still commit. Ask again with its gid.
+    #[error("the outcome of `{}` is unknown: {}", .0.gid, .0.why)]
+    Unknown(Box<Unknown>),
+    /// The transaction has committed without a value from this call, usually because an earlier
+    /// call with this gid has run the block. Do not repeat its work under another gid.
+    #[error("`{}` has already committed, so this call of its block has no value", .0.gid)]
+    AlreadyCommitted(Box<wire::Transaction>),
 }
 
 /// The result of the request that opens the transaction of a block.

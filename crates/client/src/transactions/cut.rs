@@ -23,6 +23,8 @@ pub struct Cut {
     cut: wire::Cut,
 }
 
+crate::debug::by_name!(Cut);
+
 impl Handfast {
     /// Takes a cut of these resources: every transaction is in it wholly or not at all. Connections
     /// can join it for the time `keep`, and then read for as long as they like.

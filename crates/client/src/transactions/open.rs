@@ -49,6 +49,8 @@ pub struct Open {
     pub(crate) leased: Option<Arc<Leased>>,
 }
 
+crate::debug::by_name!(Open, gid);
+
 /// What this process is to the transaction.
 pub(crate) enum Role {
     /// It can commit. Only a block has an owner and a ticket.

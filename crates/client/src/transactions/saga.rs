@@ -21,6 +21,8 @@ pub struct Sagas {
     handfast: Handfast,
 }
 
+crate::debug::by_name!(Sagas);
+
 impl Handfast {
     /// The sagas that the node keeps.
     pub fn sagas(&self) -> Sagas {
@@ -66,7 +68,8 @@ impl Sagas {
         self.handfast.link.read("/v1/sagas".into()).await
     }
 
-    /// One version of a saga; the last one if `version` is `None`. It lacks the saga's `queue`.
+    /// One version of a saga; the last one if `version` is `None`. It lacks the saga's `queue` and
+    /// `edition`.
     ///
     /// # Errors
     /// [`Error::NotFound`]: there is no such saga or version.

@@ -34,6 +34,8 @@ pub struct Transaction {
     attempts: u32,
 }
 
+crate::debug::by_name!(Transaction);
+
 /// Whether the caller or a clone has the gid. If not, a block can take a leased one instead.
 struct IsGidKnown(AtomicBool);
 

@@ -44,6 +44,8 @@ pub struct Attempt {
     taken_at: Instant,
 }
 
+crate::debug::by_name!(Attempt);
+
 /// What the worker knows of a lease when its function ends.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum LeaseState {
@@ -80,6 +82,10 @@ impl Attempt {
     pub(super) fn functions(&self) -> &StepFunctions {
         let functions = self.saga.branches[self.branch_index].functions.as_ref();
         functions.expect("an attempt is made only for a branch with functions")
+    }
+
+    pub(super) fn has_uuid_key(&self) -> bool {
+        self.saga.edition().has_uuid_keys
     }
 
     pub(super) fn is_undo(&self) -> bool {

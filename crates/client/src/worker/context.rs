@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    fmt,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::watch;
 
 use super::{Failure, Output, attempt::Attempt, protocol::WorkerCall, values};
-use crate::{Handfast, Value, wire::RawJson};
+use crate::{Handfast, Value, barrier::call::uuid_of, wire::RawJson};
 
 /// The first argument of each function of a saga whose input is an `I`.
 pub struct Context<I> {
@@ -18,6 +19,17 @@ pub struct Context<I> {
     attempt: Arc<Attempt>,
     arguments: Arguments,
     key: String,
+    uuid_key: String,
+}
+
+/// It leaves out the input, which often has personal data.
+impl<I> fmt::Debug for Context<I> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let WorkerCall { gid, step, attempt, .. } = self.call();
+        let mut context = f.debug_struct("Context");
+        context.field("gid", gid).field("step", step).field("attempt", attempt);
+        context.finish_non_exhaustive()
+    }
 }
 
 /// The body of a call.
@@ -73,8 +85,10 @@ impl<I: DeserializeOwned> Context<I> {
         let input = values::read(arguments.input.text());
         let input = input.map_err(|why| attempt.unreadable_input(&why))?;
         let key = format!("{}/{}", attempt.call.gid, attempt.call.branch);
+        let uuid_key = uuid_of(&key);
+        let key = if attempt.has_uuid_key() { uuid_key.clone() } else { key };
         attempt.has_begun.store(true, Relaxed);
-        Ok(Self { input, attempt: Arc::clone(attempt), arguments, key })
+        Ok(Self { input, attempt: Arc::clone(attempt), arguments, key, uuid_key })
     }
 }
 
@@ -101,9 +115,15 @@ impl<I> Context<I> {
     }
 
     /// The idempotency key, to pass to a provider. It is the same in all attempts of a step and in
-    /// its undo, and differs for each run, step and item.
+    /// its undo, and differs for each run, step and item. It is a UUID if the saga has an
+    /// [edition](super::Saga::edition), and can otherwise be longer than 64 characters.
     pub fn key(&self) -> &str {
         &self.key
+    }
+
+    /// The [key](Self::key) as a UUID, also in a saga without an edition.
+    pub fn uuid_key(&self) -> &str {
+        &self.uuid_key
     }
 
     /// The number of this attempt since the node has started, from 1.
@@ -111,7 +131,9 @@ impl<I> Context<I> {
         self.call().attempt
     }
 
-    /// The output of an earlier branch, which the step [needs](super::Step::needs).
+    /// The output of an earlier branch, which the step [needs](super::Step::needs). With
+    /// [`Saga::needs`](super::Saga::needs), the function gets it as an argument, which the compiler
+    /// checks.
     ///
     /// # Errors
     /// A refusal if the branch has no output: read [`Output::optional`] where that can happen. An

@@ -17,8 +17,8 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-pub(super) use self::driver::{BarrierTable, RowKey};
-use self::driver::{Driver, Work};
+use self::driver::Driver;
+pub(super) use self::driver::{BarrierTable, RowKey, Work};
 use super::{
     Context, Data, Failure,
     attempt::Attempt,
@@ -91,7 +91,7 @@ mod driver {
     use super::{Arc, Attempt, BoxFuture, Deserialize, Failure, Running, Serialize, barrier};
 
     /// The key of a row in the barrier's table.
-    #[derive(Clone, Serialize, Deserialize)]
+    #[derive(Clone, Debug, Serialize, Deserialize)]
     pub struct RowKey {
         pub gid: String,
         pub branch: String,
@@ -170,7 +170,7 @@ where
 }
 
 /// An output without JSON fails, because the transaction can still be rolled back.
-fn with_json_output<'t, O: Data>(
+pub(super) fn with_json_output<'t, O: Data>(
     function: impl Future<Output = Result<O, Failure>> + Send + 't,
     attempt: &'t Attempt,
 ) -> Running<'t> {
@@ -194,6 +194,22 @@ where
     let database = database.clone();
     Function::new(function, move |function, attempt| {
         database.clone().run(attempt, Box::new(Undo::<F, I, O>(function, PhantomData)))
+    })
+}
+
+/// A function whose calls run the work that `work_of` makes of a copy of it.
+pub(super) fn function_of<D: Database, F, W>(
+    database: &D,
+    function: F,
+    work_of: impl Fn(F) -> W + Send + Sync + 'static,
+) -> Function
+where
+    F: Clone + Send + Sync + 'static,
+    W: Work<D::Connection> + 'static,
+{
+    let database = database.clone();
+    Function::new(function, move |function, attempt| {
+        database.clone().run(attempt, Box::new(work_of(function)))
     })
 }
 

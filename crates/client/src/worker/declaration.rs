@@ -11,7 +11,8 @@ use serde_json::json;
 use super::{Failure, attempt::Attempt, database::SharedBarrierTable, held::LEASES_MAX};
 use crate::{
     Error, Value,
-    wire::{Branch, BranchKind, Call, Definition, OnExhausted, StepLimit, StepOptions},
+    edition::Edition,
+    wire::{Branch, BranchKind, Call, Definition, Isolation, OnExhausted, StepLimit, StepOptions},
 };
 
 const NAME_BYTES_MAX: usize = 64;
@@ -44,6 +45,8 @@ pub(super) struct StepFunctions {
     pub needs: Vec<Need>,
     /// `None` if the functions do not run behind the barrier.
     pub barrier_table: Option<SharedBarrierTable>,
+    /// `None` for the default of the database.
+    pub isolation: Option<Isolation>,
     pub timeout_ms: Option<u64>,
     pub undo_timeout_ms: Option<u64>,
     pub concurrency: Option<usize>,
@@ -91,6 +94,11 @@ impl Declaration {
         format!("{}@{}", self.settings.name, self.settings.version)
     }
 
+    /// An unknown edition fails the [check](Self::check), so no function runs with it.
+    pub fn edition(&self) -> Edition {
+        Edition::of(self.settings.edition).unwrap_or(Edition::NONE)
+    }
+
     pub fn functions(&self) -> impl Iterator<Item = (&Branch, &StepFunctions)> {
         self.branches.iter().filter_map(|it| Some((&it.branch, it.functions.as_ref()?)))
     }
@@ -113,7 +121,8 @@ impl Declaration {
         let DeclaredBranch { branch, functions } = &self.branches[at];
         let of_step = functions.as_ref().and_then(|it| it.on_exhausted);
         let of_saga = self.settings.defaults.as_ref().and_then(|it| it.on_exhausted);
-        branch.kind == Some(BranchKind::Step) && of_step.or(of_saga) == Some(OnExhausted::Pause)
+        let on_exhausted = of_step.or(of_saga).unwrap_or(self.edition().on_exhausted);
+        branch.kind == Some(BranchKind::Step) && on_exhausted == OnExhausted::Pause
     }
 
     pub fn add(
@@ -127,6 +136,7 @@ impl Declaration {
             undo: None,
             needs: Vec::new(),
             barrier_table,
+            isolation: None,
             timeout_ms: None,
             undo_timeout_ms: None,
             concurrency: None,
@@ -164,6 +174,7 @@ impl Declaration {
     /// Finds the mistakes that the node could not see or explain.
     pub fn check(&self) -> Result<(), String> {
         check_name(&self.settings.name)?;
+        Edition::of(self.settings.edition)?;
         if self.settings.version == 0 {
             return Err("its version must be 1 or more".into());
         }
@@ -233,6 +244,9 @@ impl StepFunctions {
         }
         if self.undo.is_none() && self.undo_timeout_ms.is_some() {
             return Err("has no undo: remove its `undo_timeout`".into());
+        }
+        if self.isolation.is_some() && self.barrier_table.is_none() {
+            return Err("runs in no transaction: remove its `isolation`".into());
         }
         if self.on_exhausted.is_some() && branch.kind != Some(BranchKind::Step) {
             return Err("is no step: remove its `on_exhausted`".into());

@@ -13,19 +13,20 @@ use std::{
 use serde::Serialize;
 use serde_json::json;
 
-use super::{protocol::WorkerException, retry_later};
+use super::{protocol::WorkerException, refusal, retry_later};
+use crate::causes::{CAUSES_MAX, panic_message, with_causes};
 
 const TYPE_BYTES_MAX: usize = 200;
 const MESSAGE_BYTES_MAX: usize = 1_000;
 const STACK_BYTES_MAX: usize = 1_800;
 pub(super) const EXCEPTION_BYTES_MAX: usize = TYPE_BYTES_MAX + MESSAGE_BYTES_MAX + STACK_BYTES_MAX;
-pub(super) const CAUSES_MAX: usize = 32;
 
 /// Why a function has no output: it [refuses](Self::refusal), or it has failed and is retried.
 ///
 /// `?` turns any error into a failure that is retried, also `anyhow::Error`, a boxed error or a
 /// string. The node shows its type, message and causes, and the place of the `?`. After a
-/// [`RetryLater`](super::RetryLater), the retry uses no attempt.
+/// [`RetryLater`](super::RetryLater), the retry uses no attempt. A [`Refusal`](super::Refusal)
+/// is not retried.
 pub struct Failure(pub(super) FailureKind);
 
 pub(super) enum FailureKind {
@@ -42,8 +43,7 @@ impl Failure {
     ///
     /// An undo or a delivery that refuses is stuck, and needs an operator.
     pub fn refusal(body: impl Serialize) -> Self {
-        let unwritable = |error| json!(format!("the refusal is no JSON: {error}")).to_string();
-        Self(FailureKind::Refusal(serde_json::to_string(&body).unwrap_or_else(unwritable)))
+        Self(FailureKind::Refusal(refusal::json_of(&body)))
     }
 
     /// Whether it is a [refusal](Self::refusal).
@@ -61,20 +61,17 @@ impl Failure {
     }
 
     pub(super) fn of_panic(payload: &(dyn Any + Send)) -> Self {
-        let text = payload.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
-        Self::named("panic", text.unwrap_or("its value is no text"))
+        Self::named("panic", panic_message(payload))
     }
 
     fn of_error(kind: &str, error: &dyn StdError, place: &Location<'_>) -> Self {
-        let (mut message, mut stack) = (error.to_string(), format!("at {place}"));
+        if let Some(body) = refusal::body_in(error) {
+            return Self(FailureKind::Refusal(body));
+        }
+        let (message, mut stack) = (with_causes(error), format!("at {place}"));
         for cause in successors(error.source(), |&cause| cause.source()).take(CAUSES_MAX) {
             let cause = cause.to_string();
             stack += &format!("\ncaused by: {}", cut(&cause, TYPE_BYTES_MAX));
-            // Many places show only the message, and tokio-postgres's is just "db error".
-            if !message.contains(&cause) {
-                message += &format!(": {cause}");
-            }
         }
         if let Some(after) = retry_later::delay_in(error) {
             let exception = exception("RetryLater", &message, "");

@@ -8,10 +8,11 @@ use super::{
     Saga,
     declaration::Declaration,
     held::LEASES_MAX,
+    old_rows::Removal,
     polls::{Phase, Poller},
     register::{await_decided_runs, register},
 };
-use crate::{Error, Handfast, connection::backoff::Backoff};
+use crate::{Error, Handfast, connection::backoff::Backoff, shutdown};
 
 const CONCURRENCY: usize = 64;
 /// How long [`Worker::stop`] works on the undos and deliveries of decided runs.
@@ -61,19 +62,22 @@ pub struct WorkerBuilder {
     sagas: Vec<Arc<Declaration>>,
     concurrency: usize,
     grace: Option<Duration>,
-    remove_rows_after: Option<Duration>,
+    removal: Option<Removal>,
 }
+
+crate::debug::by_name!(WorkerBuilder, concurrency, grace);
 
 impl Handfast {
     /// A worker, which runs the functions of [sagas in code](crate::worker).
     pub fn worker(&self) -> WorkerBuilder {
         let client = self.clone();
+        let after = self.link.edition.remove_rows_after;
         WorkerBuilder {
             client,
             sagas: Vec::new(),
             concurrency: CONCURRENCY,
             grace: None,
-            remove_rows_after: None,
+            removal: after.map(|after| Removal { after, is_default: true }),
         }
     }
 }
@@ -100,9 +104,16 @@ impl WorkerBuilder {
 
     /// Removes the barrier's rows of this worker's transaction steps, which hold their outputs,
     /// this long after their run has ended. It must be at most half of the node's `retention_ms`,
-    /// and should be longer than the time between two backups of the node. By default rows stay.
+    /// and should be longer than the time between two backups of the node. The default is 3 days
+    /// if the client has an [edition](crate::Builder::edition); otherwise rows stay.
     pub fn remove_barrier_rows_after(mut self, after: Duration) -> Self {
-        self.remove_rows_after = Some(after);
+        self.removal = Some(Removal { after, is_default: false });
+        self
+    }
+
+    /// Removes none of the barrier's rows, even if the client has an edition.
+    pub fn keep_barrier_rows(mut self) -> Self {
+        self.removal = None;
         self
     }
 
@@ -149,11 +160,13 @@ impl WorkerBuilder {
     }
 
     /// [Runs until](Self::run_until) SIGTERM or Ctrl-C. A second signal cancels the functions.
-    /// These signals no longer end the process, so end it when this returns.
+    /// These signals no longer end the process, so end it when this returns. Beside a server, give
+    /// [`shutdown_signal`](crate::shutdown_signal) to both that and `run_until`.
     ///
     /// # Errors
     /// As [`run_until`](Self::run_until).
     pub async fn run(self) -> Result<(), WorkerError> {
+        shutdown::warn_if_spawned();
         let mut signals = StopSignals::new()?;
         let Some(worker) = self.work_until(signals.next()).await? else { return Ok(()) };
         let poller = Arc::clone(&worker.poller);
@@ -187,13 +200,24 @@ impl WorkerBuilder {
         self.check().map_err(Error::Setup)?;
         // The node stores the versions of a saga in ascending order.
         self.sagas.sort_by_key(|saga| saga.settings.version);
-        Ok(Poller::new(
-            self.client,
-            self.sagas,
-            self.concurrency,
-            self.grace,
-            self.remove_rows_after,
-        ))
+        self.log_missing_editions();
+        Ok(Poller::new(self.client, self.sagas, self.concurrency, self.grace, self.removal))
+    }
+
+    fn log_missing_editions(&self) {
+        let sagas = self.sagas.iter().filter(|saga| saga.settings.edition.is_none());
+        let mut names: Vec<_> = sagas.map(|saga| saga.label()).collect();
+        if !self.client.link.edition.is_named {
+            names.push("the worker's client".into());
+        }
+        let subject = match &names[..] {
+            [] => return,
+            [only] => format!("{only} has no edition, so it keeps"),
+            [rest @ .., last] => {
+                format!("{} and {last} have no edition, so they keep", rest.join(", "))
+            }
+        };
+        tracing::info!("{subject} the older defaults: see \"Editions\" in the manual");
     }
 
     fn check(&self) -> Result<(), String> {
@@ -255,6 +279,8 @@ pub struct Worker {
     poller: Arc<Poller>,
     result: oneshot::Receiver<Result<(), WorkerError>>,
 }
+
+crate::debug::by_name!(Worker);
 
 /// Marks the worker as ended, also after a panic of its thread.
 struct EndOnDrop(Arc<Poller>);

@@ -18,6 +18,12 @@ use crate::{
     wire::{Definition, ListFilter, SagaLine, TransactionPage},
 };
 
+/// Ends the error for a stored version with other content. Raising the version does not help if
+/// the change has reached an old version through code that it shares with the new one.
+const KEEP_OLD_VERSION: &str = ". Make the change in a new version, and keep this one as it is \
+    stored: an old version keeps its own unchanged copy of the input type, and an old parent keeps \
+    starting the old version of its child, while a new version of the parent starts the new one";
+
 /// Checks the sagas against the node, installs the barrier, and stores the missing definitions and
 /// the changed limits. It stores nothing unless all checks pass.
 pub(super) async fn register(worker: &Poller) -> Result<(), WorkerError> {
@@ -88,8 +94,16 @@ async fn compare(
         Ok(_) => return Ok(StoredState::OtherLimits),
         Err(error) => error,
     };
-    let is_taken = error.problem().is_some_and(|problem| problem.code == "saga_version_taken");
-    if is_taken && is_for_development(hf).await { Ok(StoredState::Missing) } else { Err(error) }
+    match error {
+        Error::BadRequest(mut problem) if problem.code == "saga_version_taken" => {
+            if is_for_development(hf).await {
+                return Ok(StoredState::Missing);
+            }
+            problem.detail += KEEP_OLD_VERSION;
+            Err(Error::BadRequest(problem))
+        }
+        error => Err(error),
+    }
 }
 
 /// The limits of a definition's steps. It takes JSON, so that the fields of a later node are no

@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, fmt, iter::successors, time::Duration};
 
-use super::failure::CAUSES_MAX;
+use crate::causes::CAUSES_MAX;
 
 /// Asks the node to call the function again after a time, as a provider's `Retry-After` does. That
 /// uses none of a step's attempts, but the wait counts against its `within`.

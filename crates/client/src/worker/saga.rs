@@ -49,6 +49,16 @@ impl<I> Saga<I> {
         }
     }
 
+    /// Chooses the safe defaults of a year; the only edition is 2027. A step that has used up its
+    /// retries then [pauses](Self::on_exhausted), its [key](Context::key) is a UUID, and the node
+    /// refuses expressions whose meaning it would have to guess. It is a part of the definition, so
+    /// a saga that is stored without it needs a new version.
+    #[must_use]
+    pub fn edition(mut self, year: u16) -> Self {
+        self.settings().edition = Some(year);
+        self
+    }
+
     /// What the saga does, for people.
     #[must_use]
     pub fn description(mut self, text: &str) -> Self {
@@ -122,7 +132,8 @@ impl<I> Saga<I> {
         self
     }
 
-    /// What happens when a step has used up its retries. By default the run aborts.
+    /// What happens when a step has used up its retries. By default the run pauses if the saga has
+    /// an [edition](Self::edition), and otherwise aborts.
     #[must_use]
     pub fn on_exhausted(mut self, what: OnExhausted) -> Self {
         self.settings().defaults.get_or_insert_default().on_exhausted = Some(what);
@@ -162,19 +173,22 @@ impl<I> Saga<I> {
         Self { start_delay_ms: Some(whole_ms(delay)), ..self.clone() }
     }
 
-    /// As [`full_definition`](Self::full_definition), for a saga without a queue.
+    /// As [`full_definition`](Self::full_definition), for a saga without a queue or an
+    /// edition.
     ///
     /// # Errors
-    /// [`Error::Setup`]: the declaration has a mistake, or a queue.
+    /// [`Error::Setup`]: the declaration has a mistake, a queue or an edition.
     pub fn definition(&self) -> Result<SagaDefinition, Error> {
         let definition = self.full_definition()?;
-        if definition.queue.is_some() {
-            return Err(Error::Setup(format!(
-                "saga {} has a queue, which `SagaDefinition` cannot hold: use `full_definition`",
-                self.declaration.label()
-            )));
-        }
-        Ok(definition.into())
+        let option = match (&definition.queue, definition.edition) {
+            (None, None) => return Ok(definition.into()),
+            (Some(_), _) => "a queue",
+            (None, Some(_)) => "an edition",
+        };
+        Err(Error::Setup(format!(
+            "saga {} has {option}, which `SagaDefinition` cannot hold: use `full_definition`",
+            self.declaration.label()
+        )))
     }
 
     /// The definition that the node stores, and that `handfast saga test` reads as JSON.

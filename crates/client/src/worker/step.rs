@@ -7,9 +7,8 @@ use serde::de::DeserializeOwned;
 use super::{
     Connection, Context, Data, Database, Failure, Output, SendFunction, database,
     declaration::{Declaration, DeclaredBranch, Function, Need, StepFunctions},
-    values,
 };
-use crate::wire::{Branch, OnExhausted, Require, Retry, whole_ms};
+use crate::wire::{Branch, Isolation, OnExhausted, Require, Retry, whole_ms};
 
 /// The kinds of [`Step`], which decide the arguments of its undo.
 pub mod kind {
@@ -46,6 +45,8 @@ pub struct Step<'s, I, O, K, T = O> {
     output: Output<T>,
     signature: PhantomData<fn(I) -> O>,
 }
+
+crate::debug::by_name!([I, O, K, T] Step<'_, I, O, K, T>);
 
 impl<'s, I, O, K> Step<'s, I, O, K> {
     pub(super) fn last_of(saga: &'s mut Declaration, name: &'static str, kind: K) -> Self {
@@ -108,9 +109,14 @@ impl<I, O, K, T> Step<'_, I, O, K, T> {
     }
 
     /// Lets the function and its undo [read](Context::output) the output of an earlier branch.
+    /// The compiler cannot see that this call is missing, so prefer
+    /// [`Saga::needs`](super::Saga::needs).
     pub fn needs<N: DeserializeOwned>(self, output: Output<N>) -> Self {
-        let check = |json: &str| values::read_output::<Option<N>>(json).map(drop);
-        self.functions.needs.push(Need { name: output.name, check });
+        self.needing([output.need()])
+    }
+
+    pub(super) fn needing(self, needs: impl IntoIterator<Item = Need>) -> Self {
+        self.functions.needs.extend(needs);
         self
     }
 
@@ -118,6 +124,14 @@ impl<I, O, K, T> Step<'_, I, O, K, T> {
     /// plus one timeout.
     pub fn retry(self, retry: Retry) -> Self {
         self.branch.retry = Some(retry);
+        self
+    }
+
+    /// The isolation level of the transactions in which the function and its undo run, in place of
+    /// the database's default. A conflict fails the attempt, which is retried. A change needs no
+    /// new version. SQLite is always serializable.
+    pub fn isolation(self, level: Isolation) -> Self {
+        self.functions.isolation = Some(level);
         self
     }
 

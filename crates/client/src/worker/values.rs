@@ -4,6 +4,7 @@ use std::{fmt, marker::PhantomData};
 
 use serde::{Serialize, de::DeserializeOwned};
 
+use super::declaration::Need;
 use crate::{NoOutput, Outcome, Value, wire::RawJson};
 
 /// Stands for an output that was too long to be sent or kept, or that has no JSON.
@@ -47,6 +48,10 @@ impl<T: DeserializeOwned> Output<T> {
         let json = outcome.output::<RawJson>(self.name)?;
         read_output(json.text())
             .map_err(|why| NoOutput::Different { branch: self.name.into(), why })
+    }
+
+    pub(super) fn need(self) -> Need {
+        Need { name: self.name, check: |json| read_output::<Option<T>>(json).map(drop) }
     }
 }
 

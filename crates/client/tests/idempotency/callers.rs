@@ -212,3 +212,43 @@ async fn a_rule_applies_to_each_spelling_of_its_path() {
         assert_eq!(answer.status == 400, applies, "{route}, {path}");
     }
 }
+
+/// A service whose callers name their user in a header, as a layer that authenticates would.
+fn with_users() -> axum::Router {
+    let count = super::kit::Count::default();
+    let keys = Idempotency::new(Memory::new())
+        .user(|request| Some(request.headers.get("user")?.to_str().ok()?.into()))
+        .exempt("POST /login")
+        .and_then(|keys| keys.rule(Rule { key_required: true, ..Rule::default() }));
+    axum::Router::new().fallback(async move || count.add().to_string()).layer(keys.unwrap())
+}
+
+#[tokio::test]
+async fn only_the_user_tells_callers_apart_if_there_is_one() {
+    let app = with_users();
+    let cases: [(&[&str], &str); 6] = [
+        (&["user: ann", "authorization: old"], "1"),
+        (&["user: ann", "authorization: renewed", "cookie: theme=dark"], "1"),
+        (&["user: bob", "authorization: old"], "2"),
+        (&["authorization: ann"], "3"),
+        (&["authorization: old"], "4"),
+        (&["user: ", "authorization: old"], "4"),
+    ];
+    for (headers, response) in cases {
+        let answer = send(&app, request("POST /pay", &[headers, &[KEY]].concat(), "")).await;
+        assert_eq!(answer.text(), response, "{headers:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_exempt_route_runs_each_time_and_needs_no_key() {
+    let app = with_users();
+    let cases: [(&[&str], &str); 3] = [(&[KEY], "1"), (&[KEY], "2"), (&[], "3")];
+    for (headers, response) in cases {
+        assert_eq!(send(&app, request("POST /login", headers, "")).await.text(), response);
+    }
+    assert_eq!(send(&app, request("POST /pay", &[], "")).await.status, 400);
+    for route in ["", "login"] {
+        assert_eq!(Idempotency::new(Memory::new()).exempt(route).unwrap_err().field, "route");
+    }
+}

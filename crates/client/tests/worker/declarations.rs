@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use handfast_client::{
     Error, Handfast,
-    wire::OnExhausted,
+    wire::{Isolation, OnExhausted},
     worker::{Context, Failure, Output, Saga, WorkerError},
 };
 use serde::{Deserialize, Serialize};
@@ -50,6 +50,10 @@ fn a_mistake_names_its_saga_its_step_and_the_cure() {
         (
             mistake(|saga| _ = saga.after_commit("a", nothing).on_exhausted(OnExhausted::Pause)),
             "`a` is no step",
+        ),
+        (
+            mistake(|saga| _ = saga.external("a", nothing).isolation(Isolation::Serializable)),
+            "`a` runs in no transaction",
         ),
     ];
     for (message, part) in cases {

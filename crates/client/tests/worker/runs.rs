@@ -282,18 +282,22 @@ fn write_number<S: serde::Serializer>(_: &str, serializer: S) -> Result<S::Ok, S
 #[tokio::test]
 async fn an_output_whose_type_has_changed_cancels_no_run_that_pauses() {
     let Some(hf) = node() else { return };
-    for on_exhausted in [OnExhausted::Pause, OnExhausted::Abort] {
-        let mut saga = Saga::<Order>::new(&name(), 1).on_exhausted(OnExhausted::Pause);
+    for on_exhausted in [Some(OnExhausted::Pause), Some(OnExhausted::Abort), None] {
+        let saga = Saga::<Order>::new(&name(), 1);
+        let mut saga = match on_exhausted {
+            Some(_) => saga.on_exhausted(OnExhausted::Pause),
+            None => saga.edition(2027),
+        };
         let price = saga.external("price", async |_| Ok(ChangedType(String::new()))).output();
-        saga.external("charge", async |_| Ok(()))
-            .needs(price)
-            .retry(ONCE)
-            .on_exhausted(on_exhausted);
+        let charge = saga.external("charge", async |_| Ok(())).needs(price).retry(ONCE);
+        if let Some(what) = on_exhausted {
+            charge.on_exhausted(what);
+        }
         let worker = hf.worker().saga(&saga).start().await.unwrap();
         let outcome = saga.run(&hf, None, &order()).await.unwrap();
         worker.stop().await.unwrap();
 
-        if on_exhausted == OnExhausted::Abort {
+        if on_exhausted == Some(OnExhausted::Abort) {
             assert!(format!("{outcome:?}").contains("bad_input"), "{outcome:?}");
             continue;
         }

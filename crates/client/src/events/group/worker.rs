@@ -1,9 +1,11 @@
 //! Runs a handler for the events of a group.
 
+mod handler;
+mod outage;
+
 use std::{
     collections::BTreeMap,
     fmt::Display,
-    future::pending,
     mem,
     pin::pin,
     sync::{
@@ -27,11 +29,13 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use self::outage::Probe;
 use super::Group;
 use crate::{
     Error,
     connection::backoff::{Backoff, jitter},
     lock::{clock, new_owner},
+    shutdown::{shutdown_signal, warn_if_spawned},
     transactions::transaction::ms,
     wire::{EventFailed, EventsDone, GroupSettings, TakeEvents, TakenEvent, TakenEvents, Upcast},
 };
@@ -55,7 +59,11 @@ pub struct Worker {
     /// The settings with which it creates its group, if it does.
     settings: Option<GroupSettings>,
     is_node_away: AtomicBool,
+    /// Tells whether the service that the handler needs is up.
+    probe: Option<Probe>,
 }
+
+crate::debug::by_name!(Worker, group, name);
 
 /// What became of an event.
 enum Report {
@@ -88,6 +96,7 @@ impl Worker {
             upcast: Upcast::Latest,
             settings: None,
             is_node_away: AtomicBool::new(false),
+            probe: None,
         }
     }
 
@@ -124,7 +133,8 @@ impl Worker {
     }
 
     /// Handles events until the process gets SIGINT or SIGTERM. It then finishes those that it has
-    /// begun, and gives the others back.
+    /// begun, and gives the others back. These signals no longer end the process, so end it when
+    /// this returns.
     ///
     /// # Errors
     /// As for [`run_until`](Self::run_until).
@@ -132,15 +142,19 @@ impl Worker {
         self,
         handler: impl AsyncFn(TakenEvent) -> Result<(), E>,
     ) -> Result<(), Error> {
-        self.run_until(signals(), handler).await
+        warn_if_spawned();
+        self.run_until(shutdown_signal(), handler).await
     }
 
     /// Handles events until `end` is done. It then finishes those that it has begun, and gives the
     /// others back.
     ///
     /// Events with different keys are handled side by side, those with the same key one after the
-    /// other. If `handler` fails, the event is tried again as the group's settings say. While the
-    /// node cannot be reached, this goes on, and tries again.
+    /// other. If `handler` fails or panics, that is logged, and the event is tried again as the
+    /// group's settings say. While the node cannot be reached, this goes on, and tries again.
+    ///
+    /// `Display` gives the causes of only some errors, such as `anyhow::Error`.
+    /// [`consume_until`](Self::consume_until) reports those of all.
     ///
     /// The same event may come more than once: if this process or its connection dies before the
     /// node knows that it was handled. If a lease is lost, the work on its events is cut off: the
@@ -337,12 +351,12 @@ impl<E: Display, F: AsyncFn(TakenEvent) -> Result<(), E>> Run<F> {
                 return false;
             }
             let position = event.event.position;
-            let result = (self.handler)(event).await;
+            let Some(result) = Arc::clone(&self).handle_event(event).await else { return false };
             let failed = result.is_err();
             // Nobody listens after an error that ends the worker.
             let _ = reports.send(match result {
                 Ok(()) => Report::Done(position),
-                Err(error) => Report::Failed(position, error.to_string()),
+                Err(reason) => Report::Failed(position, reason),
             });
             if failed {
                 // The node gives the next ones to a worker after this one.
@@ -443,24 +457,4 @@ fn may_pass(error: &Error) -> bool {
         | Error::Broken(_) => true,
         _ => error.problem().is_some_and(|problem| problem.retryable),
     }
-}
-
-/// Waits for SIGINT or SIGTERM.
-async fn signals() {
-    #[cfg(unix)]
-    let term = async {
-        use tokio::signal::unix::{SignalKind, signal};
-        match signal(SignalKind::terminate()) {
-            Ok(mut term) => drop(term.recv().await),
-            Err(_) => pending().await,
-        }
-    };
-    #[cfg(not(unix))]
-    let term = pending::<()>();
-    let int = async {
-        if tokio::signal::ctrl_c().await.is_err() {
-            pending::<()>().await;
-        }
-    };
-    tokio::select! { () = term => {}, () = int => {} }
 }

@@ -73,6 +73,8 @@ pub trait Database: sqlx::Database {
 /// A request that runs. It is rolled back if this is dropped before its end.
 pub struct Run<DB: Database>(Arc<Inner<DB>>);
 
+crate::debug::by_name!([DB: Database] Run<DB>);
+
 struct Inner<DB: Database> {
     request: Request,
     pool: Pool<DB>,
@@ -101,6 +103,8 @@ impl<DB: Database> Clone for Run<DB> {
 /// the handler fails, everything is rolled back. With the feature `barrier-axum`, it is an
 /// extractor.
 pub struct Tx<DB: Database>(OwnedMutexGuard<Option<Work<DB>>>);
+
+crate::debug::by_name!([DB: Database] Tx<DB>);
 
 impl<DB: Database> Tx<DB> {
     /// The transaction of a request with these extensions. `None` if the request has no key, if its

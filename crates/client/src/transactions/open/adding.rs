@@ -92,6 +92,8 @@ pub struct Adding<'o> {
     pub(super) branch: Branch,
 }
 
+crate::debug::by_name!([] Adding<'_>);
+
 impl Adding<'_> {
     fn last_branch(&mut self) -> Option<&mut Branch> {
         Some(&mut self.branch)

@@ -3,17 +3,26 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use sqlx::{Connection as _, Executor, Row as _, query, raw_sql};
+use sqlx::{AssertSqlSafe, Connection as _, Executor, Row as _, query, raw_sql};
 
 use super::{
     Attempt, BarrierTable, Driver, Failure, PROBE_TABLE, RowKey, Running, Work, behind_barrier,
     result_of,
 };
-use crate::barrier::sql;
+use crate::{barrier::sql, wire::Isolation};
+
+#[cfg(any(feature = "barrier-sqlx-mysql", feature = "barrier-sqlx-postgres"))]
+fn name_of(level: Isolation) -> &'static str {
+    match level {
+        Isolation::ReadCommitted => "READ COMMITTED",
+        Isolation::RepeatableRead => "REPEATABLE READ",
+        Isolation::Serializable => "SERIALIZABLE",
+    }
+}
 
 /// A macro, because the compiler knows only for a concrete driver that its futures can be sent.
 macro_rules! driver {
-    ($database:ty, $create_table:expr, $begin:expr, $sql:expr) => {
+    ($database:ty, $create_table:expr, $begin:expr, $begin_at:expr, $sql:expr) => {
         impl BarrierTable for sqlx::Pool<$database> {
             fn pool_id(&self) -> usize {
                 std::ptr::from_ref(self.options()).addr()
@@ -72,8 +81,10 @@ macro_rules! driver {
             ) -> Running<'static> {
                 Box::pin(async move {
                     let mut connection = self.acquire().await?;
+                    let begin = attempt.functions().isolation.map_or($begin.into(), $begin_at);
+                    let begin = connection.begin_with(AssertSqlSafe::<String>(begin));
                     // A dropped `begin` could return the connection to its pool in a transaction.
-                    let mut tx = attempt.cancel.defer_during(connection.begin_with($begin)).await?;
+                    let mut tx = attempt.cancel.defer_during(begin).await?;
                     let settled = behind_barrier(&mut tx, &attempt, work).await?;
                     attempt.cancel.defer_during(tx.commit()).await?;
                     result_of(settled)
@@ -84,13 +95,26 @@ macro_rules! driver {
 }
 
 #[cfg(feature = "barrier-sqlx-postgres")]
-driver!(sqlx::Postgres, super::CREATE_IN_POSTGRES, "BEGIN", sql::POSTGRES);
+driver!(
+    sqlx::Postgres,
+    super::CREATE_IN_POSTGRES,
+    "BEGIN",
+    |level: Isolation| format!("BEGIN ISOLATION LEVEL {}", name_of(level)),
+    sql::POSTGRES
+);
 #[cfg(feature = "barrier-sqlx-mysql")]
-driver!(sqlx::MySql, crate::barrier::schema(crate::barrier::Dialect::Mysql), "BEGIN", sql::MYSQL);
+driver!(
+    sqlx::MySql,
+    crate::barrier::schema(crate::barrier::Dialect::Mysql),
+    "BEGIN",
+    |level: Isolation| format!("SET TRANSACTION ISOLATION LEVEL {}; BEGIN", name_of(level)),
+    sql::MYSQL
+);
 #[cfg(feature = "barrier-sqlx-sqlite")]
 driver!(
     sqlx::Sqlite,
     crate::barrier::schema(crate::barrier::Dialect::Sqlite),
     "BEGIN IMMEDIATE",
+    |_: Isolation| "BEGIN IMMEDIATE".into(),
     sql::SQLITE
 );

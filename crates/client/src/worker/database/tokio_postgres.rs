@@ -3,19 +3,21 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use tokio_postgres::{Client, types::Type};
+use tokio_postgres::{Client, IsolationLevel, types::Type};
 
 use super::{
     Attempt, BarrierTable, CREATE_IN_POSTGRES, Driver, Failure, PROBE_TABLE, RowKey, Running, Work,
     behind_barrier, result_of,
 };
-use crate::barrier::sql::POSTGRES;
+use crate::{barrier::sql::POSTGRES, wire::Isolation};
 
 type Checkout = BoxFuture<'static, Result<Box<dyn PooledClient>, Failure>>;
 
 /// Any pool of tokio-postgres, as the [database](super::Database) of transaction steps.
 #[derive(Clone)]
 pub struct PostgresPool(Arc<dyn Fn() -> Checkout + Send + Sync>);
+
+crate::debug::by_name!(PostgresPool);
 
 impl PostgresPool {
     /// `get` takes a connection, which is dropped after one transaction, and `client` finds the
@@ -95,7 +97,15 @@ impl Driver for PostgresPool {
     fn run(self, attempt: Arc<Attempt>, work: Box<dyn Work<Client>>) -> Running<'static> {
         Box::pin(async move {
             let mut connection = (self.0)().await?;
-            let mut tx = connection.client().transaction().await?;
+            let mut begin = connection.client().build_transaction();
+            if let Some(level) = attempt.functions().isolation {
+                begin = begin.isolation_level(match level {
+                    Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
+                    Isolation::RepeatableRead => IsolationLevel::RepeatableRead,
+                    Isolation::Serializable => IsolationLevel::Serializable,
+                });
+            }
+            let mut tx = begin.start().await?;
             let settled = behind_barrier(&mut tx, &attempt, work).await?;
             attempt.cancel.defer_during(tx.commit()).await?;
             result_of(settled)
