@@ -72,8 +72,7 @@ impl Trips {
         let mail = json!({ "to": name, "seat": template("{{flight.seat}}") });
         let price = template("{{flight.price}}");
         let [pay, invoice] = agency::statements(schema);
-        node.with_literal_strings()
-            .transaction(&gid)
+        node.transaction(&gid)
             .input(input)
             .deadline(Duration::from_secs(60))
             .step("flight", "flight", Call::post("/seats").body(flight))

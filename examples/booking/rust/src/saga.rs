@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use handfast_client::{
     Message, Retry,
-    wire::{Branch, Compensation, OnExhausted},
+    wire::{Branch, Compensation, ReleaseLocks},
     worker::{Context, Failure, Saga},
 };
 use serde::{Deserialize, Serialize};
@@ -23,11 +23,12 @@ pub struct Booking {
 
 pub fn declare(pool: &PgPool, provider: CardProvider) -> Saga<Booking> {
     let mut saga = Saga::<Booking>::new("booking", 1)
+        .edition(2027)
         // One run at a time has the seat, so nobody pays for a seat that another customer gets.
         .lock("seat/{{input.seat}}")
+        .release_locks(ReleaseLocks::BeforeDeliveries)
         .label("customer", "{{input.customer}}")
-        .deadline(Duration::from_hours(24))
-        .on_exhausted(OnExhausted::Pause);
+        .deadline(Duration::from_hours(24));
 
     let price = saga
         .transaction("quote", pool, quote)
@@ -36,23 +37,19 @@ pub fn declare(pool: &PgPool, provider: CardProvider) -> Saga<Booking> {
 
     let refunds = provider.clone();
     let charge = saga
-        .external("charge", async move |cx| {
-            let charge = provider.charge(cx.key(), &cx.input.card, cx.output(price)?).await?;
+        .needs(price)
+        .external("charge", async move |cx, price| {
+            let charge = provider.charge(cx.key(), &cx.input.card, price).await?;
             charge.ok_or_else(|| Failure::refusal("card declined"))
         })
         // By the key, because the charge's id is unknown if the provider's response was lost.
         .undo(async move |cx, _id| Ok(refunds.refund(cx.key()).await?))
-        .needs(price)
         .output();
 
-    saga.transaction("issue", pool, async move |cx, db| {
-        let insert = query("INSERT INTO tickets (booking, seat, charge) VALUES ($1::uuid, $2, $3)");
-        insert.bind(&cx.input.id).bind(&cx.input.seat).bind(cx.output(charge)?).execute(db).await?;
-        Ok(())
-    })
-    .undo(revoke)
-    .needs(charge)
-    .retry(Retry { attempts: Some(3), ..Retry::default() });
+    saga.needs(charge)
+        .transaction("issue", pool, issue)
+        .undo(revoke)
+        .retry(Retry { attempts: Some(3), ..Retry::default() });
 
     let ticket = json!({
         "booking": "{{input.id}}", "seat": "{{input.seat}}", "customer": "{{input.customer}}",
@@ -75,6 +72,12 @@ async fn quote(cx: Context<Booking>, db: &mut PgConnection) -> Result<i32, Failu
         return Err(Failure::refusal("cancelled"));
     }
     if is_taken { Err(Failure::refusal("seat taken")) } else { Ok(price) }
+}
+
+async fn issue(cx: Context<Booking>, db: &mut PgConnection, charge: String) -> Result<(), Failure> {
+    let insert = query("INSERT INTO tickets (booking, seat, charge) VALUES ($1::uuid, $2, $3)");
+    insert.bind(&cx.input.id).bind(&cx.input.seat).bind(charge).execute(db).await?;
+    Ok(())
 }
 
 async fn revoke(cx: Context<Booking>, db: &mut PgConnection, (): ()) -> Result<(), Failure> {

@@ -41,8 +41,26 @@ async fn main() -> Result<()> {
 #[derive(PartialEq, Eq, Hash)]
 struct ClientOptions {
     timeout_ms: Option<u64>,
-    start_without_node: bool,
+    literal: Option<bool>,
+    start_without_node: Option<bool>,
     fail_fast: bool,
+}
+
+impl ClientOptions {
+    /// An option that the command does not name is left to the edition.
+    fn client(&self) -> Result<Handfast> {
+        let mut hf = Handfast::builder(&env::var("HANDFAST_URL")?).fail_fast(self.fail_fast);
+        if let Some(year) = env::var("HANDFAST_TEST_EDITION").ok().filter(|it| !it.is_empty()) {
+            hf = hf.edition(year.parse()?);
+        }
+        if let Some(are_literal) = self.literal {
+            hf = hf.literal_strings(are_literal);
+        }
+        if let Some(starts) = self.start_without_node {
+            hf = hf.start_without_node(starts);
+        }
+        Ok(hf.token(env::var("HANDFAST_TOKEN")?).build()?)
+    }
 }
 
 async fn run(
@@ -51,13 +69,13 @@ async fn run(
     line: &str,
 ) -> Result<String> {
     let command: Command = serde_json::from_str(line)?;
-    let Command { timeout_ms, start_without_node, fail_fast, .. } = command;
-    let mut hf = match clients.entry(ClientOptions { timeout_ms, start_without_node, fail_fast }) {
+    let Command { timeout_ms, literal, start_without_node, fail_fast, .. } = command;
+    let options = ClientOptions { timeout_ms, literal, start_without_node, fail_fast };
+    let mut hf = match clients.entry(options) {
         Entry::Occupied(known) => known.get().clone(),
         Entry::Vacant(new) => {
-            let hf = Handfast::builder(&env::var("HANDFAST_URL")?);
-            let hf = hf.start_without_node(start_without_node).fail_fast(fail_fast);
-            new.insert(hf.token(env::var("HANDFAST_TOKEN")?).build()?).clone()
+            let hf = new.key().client()?;
+            new.insert(hf).clone()
         }
     };
     if let Some(ms) = command.timeout_ms {
@@ -65,9 +83,6 @@ async fn run(
     }
     if let Some(traceparent) = &command.traceparent {
         hf = hf.with_traceparent(traceparent);
-    }
-    if command.literal {
-        hf = hf.with_literal_strings();
     }
     // Results that hold numbers of the suite are text, because a `Value` would round them.
     match command.op.as_str() {

@@ -28,6 +28,7 @@ static WORKER: Mutex<Option<Worker>> = Mutex::new(None);
 pub struct SagaFields {
     name: String,
     version: u32,
+    edition: Option<u16>,
     deadline_ms: u64,
     input: Value,
     on_exhausted: Option<OnExhausted>,
@@ -106,7 +107,9 @@ pub async fn run(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Stri
     }
     let (gid, input) = (command.gid.as_deref(), command.input.clone().unwrap_or_default());
     let result = match command.op.as_str() {
-        "code_definition" if command.sagas[0].queue.is_some() => {
+        "code_definition"
+            if command.sagas[0].queue.is_some() || command.sagas[0].edition.is_some() =>
+        {
             json!({ "definition": sagas[0].full_definition()? })
         }
         "code_definition" => json!({ "definition": sagas[0].definition()? }),
@@ -153,6 +156,9 @@ fn declare(fields: &SagaFields, pools: &Pools, command: &Command) -> Result<Saga
     let mut saga = Saga::new(&fields.name, fields.version)
         .deadline(Duration::from_millis(fields.deadline_ms))
         .input_schema(fields.input.clone());
+    if let Some(year) = fields.edition {
+        saga = saga.edition(year);
+    }
     if let Some(what) = fields.on_exhausted {
         saga = saga.on_exhausted(what);
     }
@@ -281,7 +287,8 @@ impl Hook {
     ) -> Result<HookResponse, Failure> {
         let mut given = json!({
             "version": self.version, "step": self.step, "call": "do",
-            "gid": cx.gid(), "key": cx.key(), "input": cx.input, "outputs": {},
+            "gid": cx.gid(), "key": cx.key(), "uuid_key": cx.uuid_key(),
+            "input": cx.input, "outputs": {},
         });
         for name in &self.needs {
             given["outputs"][name] = cx.output(Output::named(name))?;
