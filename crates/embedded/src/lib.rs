@@ -8,21 +8,22 @@
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let settings = Settings::directory("data").resource("shop", "postgres://app@127.0.0.1/shop");
-//! let hf = handfast_embedded::open(settings).await?;
+//! let hf = handfast_embedded::open(settings.edition(2027)).await?;
 //! // With a dedicated node: let hf = Handfast::connect("http://127.0.0.1:7400").await?;
 //! let lease = hf.lock("nightly-report").acquire().await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! [`in_memory`] opens a node for a test. A [`Node`] also closes the node, reports its failure, and
-//! serves its API to other processes.
+//! [`in_memory`] opens a node for a test, and [`testing::TestNode`] one that skips time. A [`Node`]
+//! also closes the node, reports its failure, and serves its API to other processes.
 //!
 //! The node runs on the tokio runtime that opens it, and on threads of its own. It installs no
 //! signal handler, logger or TLS provider, and changes no limit of the process.
 
 mod node;
 mod settings;
+pub mod testing;
 
 pub use handfast_client::Handfast;
 pub use handfast_log::LogError;
@@ -46,6 +47,9 @@ pub enum Error {
     /// It cannot listen. The node is still open.
     #[error(transparent)]
     Listen(#[from] ListenError),
+    /// The client's [edition](Settings::edition) is unknown, and nothing has happened.
+    #[error(transparent)]
+    Client(handfast_client::Error),
     /// The node is closed, or has failed.
     #[error("the node is closed")]
     Closed,

@@ -1,6 +1,6 @@
 //! A node in this process, and the way of a client's requests to it.
 
-use std::{panic::resume_unwind, sync::Arc, time::Duration};
+use std::{fmt, future::ready, panic::resume_unwind, sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -9,7 +9,7 @@ use axum::{
     response::Response,
 };
 use futures_util::FutureExt as _;
-use handfast_client::{Handfast, ServiceError};
+use handfast_client::{Builder, Handfast, ServiceError};
 use handfast_log::LogError;
 use handfast_node::Config;
 use handfast_server::{http::listen::Listener, in_process_router, serve_on};
@@ -32,10 +32,17 @@ pub struct Node {
     client: Handfast,
 }
 
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node").field("has_ended", &self.shared.has_ended()).finish_non_exhaustive()
+    }
+}
+
 /// What handles and clients keep alive. The node's tasks must not hold it.
 struct Shared {
     node: handfast_node::Node,
     config: Config,
+    edition: Option<u16>,
     router: Router,
     runtime: Handle,
     closing: CancellationToken,
@@ -49,6 +56,10 @@ impl Node {
     /// # Errors
     /// Settings are wrong, or the storage cannot be used: for example, another node has it open.
     pub async fn open(settings: Settings) -> Result<Self, Error> {
+        let edition = settings.edition;
+        // Only a client knows the editions, and an unknown one must not start the node.
+        let unconnected = Handfast::in_process(|_| ready(Err::<Response, _>(ServiceError::Closed)));
+        with_edition(unconnected, edition).build().map_err(Error::Client)?;
         let (config, storage, participants) = match spawn_blocking(|| settings.open()).await {
             Ok(opened) => opened?,
             Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
@@ -63,12 +74,12 @@ impl Node {
             router: in_process_router(&node, &config).into(),
             node,
             config,
+            edition,
             runtime: Handle::current(),
             closing: CancellationToken::new(),
             listeners: TaskTracker::new(),
         });
-        let for_client = Arc::clone(&shared);
-        let builder = Handfast::in_process(move |request| Arc::clone(&for_client).answer(request));
+        let builder = Arc::clone(&shared).client_builder();
         let client = builder.build().expect("it has no address, token or file that could be wrong");
         Ok(Self { shared, client })
     }
@@ -78,6 +89,11 @@ impl Node {
     /// Once the node has ended, its calls fail with [`handfast_client::Error::Unreachable`].
     pub fn client(&self) -> Handfast {
         self.client.clone()
+    }
+
+    /// Starts a client of this node with other options, which win over those of its edition.
+    pub fn client_builder(&self) -> Builder {
+        Arc::clone(&self.shared).client_builder()
     }
 
     /// Serves the API until the node ends, as the settings `listen`, `tls` and `auth` say. Returns
@@ -120,7 +136,22 @@ impl Node {
     }
 }
 
+fn with_edition(builder: Builder, edition: Option<u16>) -> Builder {
+    match edition {
+        Some(year) => builder.edition(year),
+        None => builder,
+    }
+}
+
 impl Shared {
+    fn client_builder(self: Arc<Self>) -> Builder {
+        let edition = self.edition;
+        let builder = Handfast::in_process(move |request| Arc::clone(&self).answer(request));
+        // This node is never down. A worker that did not wait for its recovery would return before
+        // it has stored its sagas.
+        with_edition(builder, edition).start_without_node(false)
+    }
+
     fn has_ended(&self) -> bool {
         self.closing.is_cancelled() || self.node.failed().now_or_never().is_some()
     }

@@ -1,6 +1,6 @@
 //! What a program says about its node.
 
-use std::{collections::BTreeMap, env, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, env, fmt, path::PathBuf, sync::Arc};
 
 use handfast_node::{Config, Participants, StartError, config::ConfigError};
 use handfast_participants::Participant;
@@ -14,6 +14,16 @@ pub struct Settings {
     source: Source,
     values: BTreeMap<String, String>,
     participants: Participants,
+    pub(crate) edition: Option<u16>,
+}
+
+/// It leaves out the values, because addresses may hold passwords.
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut settings = f.debug_struct("Settings");
+        settings.field("keys", &self.values.keys()).field("edition", &self.edition);
+        settings.finish_non_exhaustive()
+    }
 }
 
 /// Where the data is.
@@ -50,7 +60,13 @@ impl Settings {
     }
 
     fn of(source: Source) -> Self {
-        Self { source, values: BTreeMap::new(), participants: Vec::new() }
+        Self { source, values: BTreeMap::new(), participants: Vec::new(), edition: None }
+    }
+
+    /// The [edition](handfast_client::Builder::edition) of the node's client, such as 2027.
+    pub fn edition(mut self, year: u16) -> Self {
+        self.edition = Some(year);
+        self
     }
 
     /// Adds a database, shard or service by its address: `resources.<name>.url`.

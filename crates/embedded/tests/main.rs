@@ -7,6 +7,7 @@ mod service;
 mod sessions;
 mod settings;
 mod starts;
+mod testing;
 mod waiting;
 
 use handfast_client::{

@@ -114,3 +114,20 @@ async fn a_start_by_name_skips_a_withdrawn_version() {
     reaches(&hf, "run", State::Committed).await;
     assert_eq!(hf.get("run").await.unwrap().saga.as_deref(), Some("booking@1"));
 }
+
+#[tokio::test]
+async fn a_block_has_a_result_only_if_its_value_has_committed() {
+    use handfast_client::BlockError::{Aborted, AlreadyCommitted, Failed};
+    let hf = node().await;
+    let run = async |gid: &str, saga: &'static str, result: Result<u8, &'static str>| {
+        let block = async |tx: &Open| {
+            let _ = tx.start_saga("start", saga, &named("run")).await;
+            result
+        };
+        hf.transaction(gid).run_with(block).await.unwrap().into_result()
+    };
+    assert_eq!(run("a", "booking", Ok(7)).await.unwrap(), 7);
+    assert!(matches!(run("a", "booking", Ok(8)).await, Err(AlreadyCommitted(_))));
+    assert!(matches!(run("b", "booking", Err("sold out")).await, Err(Failed("sold out"))));
+    assert!(matches!(run("c", "unknown", Ok(9)).await, Err(Aborted(_))));
+}
