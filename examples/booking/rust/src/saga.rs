@@ -8,7 +8,7 @@ use handfast_client::{
     worker::{Context, Failure, Saga},
 };
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 use sqlx::{PgConnection, PgPool, query, query_as};
 
 use crate::provider::CardProvider;
@@ -24,6 +24,7 @@ pub struct Booking {
 pub fn declare(pool: &PgPool, provider: CardProvider) -> Saga<Booking> {
     let mut saga = Saga::<Booking>::new("booking", 1)
         .edition(2027)
+        .input_schema(booking_schema())
         // One run at a time has the seat, so nobody pays for a seat that another customer gets.
         .lock("seat/{{input.seat}}")
         .release_locks(ReleaseLocks::BeforeDeliveries)
@@ -60,6 +61,16 @@ pub fn declare(pool: &PgPool, provider: CardProvider) -> Saga<Booking> {
     saga.after_commit_in("confirm", pool, confirm);
     saga.after_abort_in("reject", pool, reject);
     saga
+}
+
+/// The node checks each run's input against it, and the templates' fields too.
+fn booking_schema() -> Value {
+    let text = json!({ "type": "string" });
+    json!({
+        "type": "object",
+        "properties": { "id": text, "customer": text, "seat": text, "card": text },
+        "required": ["id", "customer", "seat", "card"],
+    })
 }
 
 async fn quote(cx: Context<Booking>, db: &mut PgConnection) -> Result<i32, Failure> {
