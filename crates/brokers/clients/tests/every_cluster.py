@@ -42,7 +42,9 @@ class Traffic:
         while not self.ends.wait(0.2):
             try:
                 answers = [
-                    deliver(self.node, f"{key}-{self.rounds}", self.outgoing, key, [key, self.rounds])
+                    deliver(
+                        self.node, f"{key}-{self.rounds}", self.outgoing, key, [key, self.rounds]
+                    )
                     for key in map(str, range(KEYS))
                 ]
             except OSError:

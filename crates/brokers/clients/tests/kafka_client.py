@@ -30,7 +30,12 @@ class Kafka:
         errors = []
         for body in bodies:
             self.producer.produce(
-                to, body, key, partition, headers=headers, on_delivery=lambda error, _: errors.append(error)
+                to,
+                body,
+                key,
+                partition,
+                headers=headers,
+                on_delivery=lambda error, _: errors.append(error),
             )
         assert self.producer.flush(PATIENCE_SECONDS) == 0 and not any(errors)
 

@@ -72,7 +72,9 @@ class Nats:
 
     def create_replicated(self):
         name = unique()
-        when_it_answers(lambda: self.jetstream.add_stream(name=name, subjects=[name], num_replicas=3))
+        when_it_answers(
+            lambda: self.jetstream.add_stream(name=name, subjects=[name], num_replicas=3)
+        )
         self.await_replicas(name)
         return name
 

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 import pytest
 from confluent_kafka import Producer
 from every_broker import BrokerWithPositions
+from every_cluster import deliver, is_delivered
 from kafka_client import Kafka
 from node import unique, until
 
@@ -133,3 +134,29 @@ def test_debeziums_outbox_router_works_with_settings_alone(node, bus, desk, tmp_
     got = {(it["stream"], it["type"], it["id"]) for it in node.events("order-")}
     ids = sql("SELECT id FROM outbox WHERE payload IS NOT NULL").split()
     assert got == {("order-o-1", "Placed", id) for id in ids}
+
+
+def test_a_crash_of_the_node_repeats_no_delivery_after_a_later_one(node, bus):
+    to, many = bus.create(), 240
+    node.start(bus.url)
+    assert "code" not in node.api("POST /v1/suspensions", {"resource": "bus"})
+    for n in range(many):
+        deliver(node, f"n{n}", to, "key", n)
+    node.api("POST /v1/suspensions:resume", {"resource": "bus"})
+    for n in range(0, many, 60):
+        until(lambda n=n: is_delivered(node, f"n{n}"))
+        node.restart()
+    until(lambda: is_delivered(node, f"n{many - 1}"))
+    numbers = [int(body) for body in bus.read_all(to)]
+    assert numbers == sorted(numbers) and set(numbers) == set(range(many))
+
+
+def test_a_relay_to_a_missing_topic_says_so_and_goes_on_when_it_exists(node, bus):
+    to = unique()
+    node.start(bus.url, out={"resource": "events", "publish": "bus", "to": to})
+    node.append(*({"stream": f"s{n}", "type": "Paid"} for n in range(300)))
+    group = node.group("out", lambda group: "trouble" in group)
+    assert "does not take events" in group["trouble"] and not group.get("failing")
+    bus.create(to)
+    node.group("out", lambda group: group["lag"] == 0 and "trouble" not in group)
+    assert len(bus.read_all(to)) == 300

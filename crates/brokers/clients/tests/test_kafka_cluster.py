@@ -27,17 +27,17 @@ def test_only_the_partitions_that_need_a_dead_broker_wait(node, cluster, bus):
     outgoing = bus.create_replicated([[0, 1], [0, 2]])
     # Java's producer sends these keys to the partitions 0 and 1.
     works, waits = "a", "d"
-    node.start(cluster.url, copy={"from": incoming, "append": "s"})
+    subscriptions = {
+        "copy": {"from": incoming, "append": "s"},
+        "new": {"from": incoming, "append": "t"},
+    }
+    node.start(cluster.url, copy=subscriptions["copy"])
     node.has_read_all("copy")
     node.kill()
     bus.send(incoming, "2", partition=2)
     with cluster.killed(2):
         until(lambda: len(bus.partitions(outgoing)[1].isrs) == 1)
-        node.start(
-            cluster.url,
-            copy={"from": incoming, "append": "s"},
-            new={"from": incoming, "append": "t"},
-        )
+        node.start(cluster.url, **subscriptions)
         for at in (0, 1):
             bus.send(incoming, str(at), partition=at)
         for stream in "st":
@@ -51,6 +51,10 @@ def test_only_the_partitions_that_need_a_dead_broker_wait(node, cluster, bus):
         cause = "too few replicas are in sync"
         until(lambda: cause in node.command("tx", "show", "waits"))
         assert cause in node.command("status")
+
+        node.start(cluster.url, replies=incoming)
+        until(lambda: "some replies cannot be read" in node.command("status"))
+        node.start(cluster.url, **subscriptions)
 
     assert node.events("s", 3)[2]["data"] == node.events("t", 3)[2]["data"] == 2
     node.group("copy", lambda group: "trouble" not in group and group.get("broker_lag") == 0)

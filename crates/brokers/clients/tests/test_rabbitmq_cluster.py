@@ -32,7 +32,12 @@ def test_only_the_streams_that_need_a_dead_queue_wait(node, cluster, bus, argume
     up, down = bus.create(), RabbitMQ(cluster.urls[2]).create(unique(), **arguments)
     for queue in (up, down) if exchange else ():
         bus.bind(queue, exchange, queue)
-    relay = {"resource": "events", "publish": "bus", "to": exchange + "/{{type}}", "format": "plain"}
+    relay = {
+        "resource": "events",
+        "publish": "bus",
+        "to": exchange + "/{{type}}",
+        "format": "plain",
+    }
     node.start(cluster.url, out=relay)
     node.append({"stream": "a", "type": down, "data": 0})
     node.group("out", lambda group: group["lag"] == 0)
@@ -46,7 +51,7 @@ def test_only_the_streams_that_need_a_dead_queue_wait(node, cluster, bus, argume
             node.append(*({"stream": f"b{n % 7}", "type": up, "data": n} for n in numbers))
         until(lambda: bus.depth(up) >= many)
         group = node.group("out", lambda group: "some streams" in group.get("trouble", ""))
-        assert [(it["key"], it["parked"]) for it in group["failing"]] == [("a", False)]
+        assert [(it["key"], it.get("parked_at_ms")) for it in group["failing"]] == [("a", None)]
         assert sorted(map(json.loads, bus.read_all(up))) == list(range(3, many + 3))
     node.group("out", lambda group: group["lag"] == 0 and "trouble" not in group)
     assert b"1" in bus.read_all(down) and bus.read_all(up) == [b"2"]

@@ -8,7 +8,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use handfast_brokers::{Consumer, Failure, Incoming, Start};
+use handfast_brokers::{Consumer, Failure, Incoming, Meter, Start};
 use handfast_node_base::{platform::scope::Scope, problem::codes};
 
 use super::{Api, scoped::ScopedApi};
@@ -22,6 +22,8 @@ const BATCH_MAX: usize = 256;
 const PAUSE: Duration = Duration::from_millis(250);
 /// The longest wait before the next subscription.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
+/// How often the broker is asked whether a part of the replies cannot be read.
+const MEASURE_EVERY: Duration = Duration::from_secs(2);
 
 /// The task that consumes the replies of one resource.
 struct ReplyConsumer {
@@ -69,8 +71,16 @@ impl ReplyConsumer {
         // No subscription has such a name. NATS allows no dots in it.
         let name = format!("handfast_replies-{cluster}-{}", self.resource.replace(['.', ':'], "_"));
         let subscribed = self.publisher.broker.subscribe(&self.from, &name, Start::Oldest).await;
-        let mut consumer = subscribed.map_err(|why| self.report(&why))?;
+        let consumer = subscribed.map_err(|why| self.report(&why))?;
         *self.publisher.replies_fault.lock() = None;
+        let watching = watch(Arc::clone(&self.publisher), consumer.meter());
+        tokio::select! {
+            failed = self.read(consumer) => failed,
+            never = watching => match never {},
+        }
+    }
+
+    async fn read(&mut self, mut consumer: Box<dyn Consumer>) -> Result<Infallible, String> {
         loop {
             let batch = self.next(&mut *consumer).await?;
             let taken = join_all(batch.iter().map(|message| self.take(message))).await;
@@ -141,5 +151,17 @@ impl ReplyConsumer {
     async fn check_active(&self) -> Result<(), String> {
         let ownership = self.api.role.ownership();
         ownership.check_for_open_work().await.map_err(|problem| problem.line())
+    }
+}
+
+/// Shows a part of the replies that cannot be read, while the others are.
+async fn watch(publisher: Arc<Publisher>, meter: Option<Box<dyn Meter>>) -> Infallible {
+    let Some(meter) = meter else { return std::future::pending().await };
+    loop {
+        tokio::time::sleep(MEASURE_EVERY).await;
+        if let Ok(progress) = meter.progress().await {
+            let fault = progress.trouble.map(|why| format!("some replies cannot be read: {why}"));
+            *publisher.replies_fault.lock() = fault;
+        }
     }
 }

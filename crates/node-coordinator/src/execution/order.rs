@@ -17,9 +17,12 @@ use handfast_log::Position;
 use super::{
     Execution,
     calls::{self, CallRequest},
-    ordered::DueDelivery,
+    ordered::{self, DueDelivery},
 };
 use crate::resources::Resource;
+
+/// How many turns a delivery's machine may take to hear of its end. It usually takes one.
+const TURNS_FOR_END_MAX: usize = 100;
 
 impl Execution {
     /// Returns a delivery if it may be called now, and else keeps it or lets it sleep until then.
@@ -141,8 +144,58 @@ impl Execution {
         key: &str,
         done: &CallRequest,
     ) {
+        let delivery = (done.run, done.branch);
+        if self.lanes.is_some() || self.resources.publisher(&resource.name).is_none() {
+            return self.call_next(resource, key, &done.gid, delivery);
+        }
+        let (execution, resource) = (Arc::clone(self), Arc::clone(resource));
+        let (key, gid) = (Arc::<str>::from(key), Arc::clone(&done.gid));
+        self.role.tasks().spawn(async move {
+            execution.write_end(&resource, &key, &gid, delivery).await;
+            execution.call_next(&resource, &key, &gid, delivery);
+        });
+    }
+
+    /// Syncs the end of a delivery to a broker, if another one waits behind it. Else a crash could
+    /// send both again, and a broker, which has no barrier, would keep a copy of the first after
+    /// the second.
+    async fn write_end(
+        self: &Arc<Self>,
+        resource: &Arc<Resource>,
+        key: &Arc<str>,
+        gid: &Arc<str>,
+        (run, branch): (RunId, Index),
+    ) {
+        for _ in 0..TURNS_FOR_END_MAX {
+            let (execution, resource) = (Arc::clone(self), Arc::clone(resource));
+            let (key, gid) = (Arc::clone(key), Arc::clone(gid));
+            let has_ended = self.runs.ask(move |partition| {
+                let known = partition.machine(&gid).and_then(|(saved, _)| saved.known.as_ref());
+                if known.is_some_and(|it| it.run == run && ordered::waits(it, branch, &key)) {
+                    return false;
+                }
+                // A later delivery's decision will be synced after this end.
+                if execution.delivered_after(&resource, &key, &gid, (run, branch)).is_some() {
+                    // After an error the partition stops, and with it all calls.
+                    let _ = partition.flush(execution.runs.now_ms());
+                }
+                true
+            });
+            if !matches!(has_ended.await, Ok(false)) {
+                return;
+            }
+        }
+    }
+
+    fn call_next(
+        self: &Arc<Self>,
+        resource: &Arc<Resource>,
+        key: &str,
+        gid: &str,
+        delivery: (RunId, Index),
+    ) {
         let queues = self.queues(resource);
-        let Some(next) = queues.ordered.finished(key, done) else { return };
+        let Some(next) = queues.ordered.finished(key, gid, delivery) else { return };
         self.release(resource, next);
         // The second is read from the log while the first is called.
         if queues.read_ahead_permits.available_permits() > 0

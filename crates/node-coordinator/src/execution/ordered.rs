@@ -151,13 +151,18 @@ impl OrderedQueues {
     }
 
     /// Removes a finished delivery that was the first. Returns the next, which may be called now.
-    pub(crate) fn finished(&self, key: &str, done: &CallRequest) -> Option<DueDelivery> {
+    pub(crate) fn finished(
+        &self,
+        key: &str,
+        gid: &str,
+        delivery: (RunId, Index),
+    ) -> Option<DueDelivery> {
         let mut state = self.lock();
-        let number = state.number(key, done)?;
+        let number = state.place(gid, delivery, key)?;
         if !state.is_first(key, number) {
             return None;
         }
-        state.take_out(&done.gid, |place| place.number == number);
+        state.take_out(gid, |place| place.number == number);
         state.next(key)
     }
 
@@ -196,10 +201,6 @@ impl State {
         let lane = self.ordered.entry(key).or_insert_with(|| Lane::with_capacity(1));
         lane.push_back((number, Arc::clone(gid)));
         number
-    }
-
-    fn number(&self, key: &str, request: &CallRequest) -> Option<u64> {
-        self.place(&request.gid, (request.run, request.branch), key)
     }
 
     fn place(&self, gid: &str, delivery: (RunId, Index), key: &str) -> Option<u64> {
@@ -346,6 +347,10 @@ mod tests {
         }
     }
 
+    fn finish(ordered: &OrderedQueues, done: &CallRequest) -> Option<DueDelivery> {
+        ordered.finished("k", &done.gid, (done.run, done.branch))
+    }
+
     fn gid(released: Option<DueDelivery>) -> Option<String> {
         released.map(|released| match released {
             DueDelivery::Held(request) => request.gid.to_string(),
@@ -370,10 +375,10 @@ mod tests {
         assert_eq!(gid(enter(&ordered, "k", delivery(1, 0))), None, "it waits already");
         assert_eq!(gid(enter(&ordered, "k", delivery(2, 0))), None);
         assert_eq!(gid(enter(&ordered, "k", delivery(0, 0))).as_deref(), Some("t0"), "tried again");
-        assert_eq!(gid(ordered.finished("k", &delivery(1, 0))), None, "it is not the first");
-        assert_eq!(gid(ordered.finished("k", &delivery(0, 0))).as_deref(), Some("t1"));
-        assert_eq!(gid(ordered.finished("k", &delivery(1, 0))).as_deref(), Some("t2"));
-        assert_eq!(gid(ordered.finished("k", &delivery(2, 0))), None);
+        assert_eq!(gid(finish(&ordered, &delivery(1, 0))), None, "it is not the first");
+        assert_eq!(gid(finish(&ordered, &delivery(0, 0))).as_deref(), Some("t1"));
+        assert_eq!(gid(finish(&ordered, &delivery(1, 0))).as_deref(), Some("t2"));
+        assert_eq!(gid(finish(&ordered, &delivery(2, 0))), None);
         assert!(is_empty(&ordered));
     }
 
@@ -383,11 +388,11 @@ mod tests {
         let hold_if_woken = |request: CallRequest, was_woken: bool| was_woken.then_some(request);
         let is_called = |number| ordered.enter("k", delivery(number, 0), hold_if_woken).is_some();
         assert_eq!([0, 1, 2].map(is_called), [true, false, false]);
-        assert_eq!(gid(ordered.finished("k", &delivery(0, 0))).as_deref(), Some("wake t1"));
+        assert_eq!(gid(finish(&ordered, &delivery(0, 0))).as_deref(), Some("wake t1"));
         assert_eq!(gid(ordered.wake_second("k")).as_deref(), Some("wake t2"));
         assert_eq!(gid(ordered.wake_second("k")), None);
         assert_eq!([2, 1].map(is_called), [false, true]);
-        assert_eq!(gid(ordered.finished("k", &delivery(1, 0))).as_deref(), Some("t2"));
+        assert_eq!(gid(finish(&ordered, &delivery(1, 0))).as_deref(), Some("t2"));
     }
 
     #[test]
@@ -399,7 +404,7 @@ mod tests {
         assert_eq!(gid(enter(&ordered, "k", delivery(2, 0))), None);
         assert_eq!(gid(enter(&ordered, "k", delivery(1, 0))), None);
         assert_eq!(gid(ordered.settle("t0", |_, _, _| false).pop()).as_deref(), Some("t1"));
-        assert_eq!(gid(ordered.finished("k", &delivery(1, 0))).as_deref(), Some("t2"));
+        assert_eq!(gid(finish(&ordered, &delivery(1, 0))).as_deref(), Some("t2"));
     }
 
     #[test]

@@ -83,7 +83,8 @@ impl Publisher {
 
     /// Why the replies cannot be read, or a destination takes no messages.
     pub(crate) fn trouble(&self) -> Option<String> {
-        self.replies_fault.lock().clone().or_else(|| self.broker.trouble())
+        let waiting = || self.broker.trouble().map(|why| format!("some messages wait: {why}"));
+        self.replies_fault.lock().clone().or_else(waiting)
     }
 
     /// What is known of a destination. A broker that `is_down` is not asked.

@@ -30,9 +30,10 @@ use super::{
 
 const BATCH: usize = 1_000;
 /// How long a stream waits for a destination that has failed, before its event is looked at again.
-const POSTPONED_MS: u64 = 500;
+const POSTPONED_MS: u64 = 1_000;
 /// Waiting streams are shown as the subscription's trouble until none was seen for so long.
-const TROUBLE_SHOWN_FOR: Duration = Duration::from_secs(2);
+const TROUBLE_SHOWN_FOR: Duration = Duration::from_secs(3);
+const REASON_KEPT_FOR: Duration = Duration::from_secs(30);
 /// Most destinations whose limits are remembered.
 const DESTINATIONS_MAX: usize = 1_000;
 
@@ -53,6 +54,8 @@ struct Relay<'a> {
     paces: Paces,
     /// The destinations of which the log has said that no queue is bound to them.
     unrouted: BTreeSet<String>,
+    /// Whether the broker has refused the relay's only destination in this batch.
+    is_refused: bool,
 }
 
 /// What is known of the events of one lease.
@@ -65,8 +68,9 @@ struct RelayedBatch {
     failed: BTreeMap<String, (u64, String)>,
     /// The keys whose events the broker has not taken, each with the reason.
     waiting: BTreeMap<String, String>,
-    /// Nothing was published, and the broker does not answer a ping.
-    is_broker_down: bool,
+    /// Nothing was published, and the broker does not answer a ping, or refuses the only
+    /// destination.
+    stops_all: bool,
 }
 
 impl RelayedBatch {
@@ -88,8 +92,8 @@ pub(super) async fn run(
 ) -> Result<Infallible, NotHandled> {
     let broker = subscriber.broker(resource).map_err(NotHandled::Later)?;
     let (limits, paces, unrouted) = Default::default();
-    let mut relay = Relay { subscriber, broker, to, limits, paces, unrouted };
-    let mut shown_until = Instant::now();
+    let mut relay = Relay { subscriber, broker, to, limits, paces, unrouted, is_refused: false };
+    let (mut shown_until, mut reason_kept_until) = (Instant::now(), Instant::now());
     loop {
         let wait = shown_until.saturating_duration_since(Instant::now());
         let taken = match wait.is_zero() {
@@ -104,22 +108,28 @@ pub(super) async fn run(
             *backoff = Backoff::new();
         }
         match batch.waiting.into_values().next() {
-            Some(why) if batch.is_broker_down => {
+            Some(why) if batch.stops_all => {
                 relay.limits.clear();
+                reason_kept_until = Instant::now();
                 let why = format!("`{resource}` does not take events: {why}");
                 subscriber.stumble(SubscriptionPart::Broker, why, backoff).await;
             }
             Some(why) => {
                 shown_until = Instant::now() + TROUBLE_SHOWN_FOR;
-                let why = format!("`{resource}` does not take the events of some streams: {why}");
-                subscriber.groups.set_trouble(
-                    subscriber.name(),
-                    SubscriptionPart::Broker,
-                    Some(why),
-                );
+                // Streams may wait for different reasons, and each change is logged.
+                if Instant::now() >= reason_kept_until {
+                    reason_kept_until = Instant::now() + REASON_KEPT_FOR;
+                    let why =
+                        format!("`{resource}` does not take the events of some streams: {why}");
+                    let name = subscriber.name();
+                    subscriber.groups.set_trouble(name, SubscriptionPart::Broker, Some(why));
+                }
             }
             None if Instant::now() < shown_until => {}
-            None => subscriber.goes_on(SubscriptionPart::Broker),
+            None => {
+                reason_kept_until = Instant::now();
+                subscriber.goes_on(SubscriptionPart::Broker);
+            }
         }
     }
 }
@@ -132,6 +142,7 @@ impl Relay<'_> {
         events: Vec<TakenEvent>,
     ) -> Result<RelayedBatch, NotHandled> {
         let mut batch = RelayedBatch::default();
+        self.is_refused = false;
         for TakenEvent { key, event, .. } in events {
             let position = event.position;
             if SubscriptionStore::is_held_stream(&event.stream) {
@@ -147,7 +158,7 @@ impl Relay<'_> {
                     Err(NotHandled::Later(why)) => {
                         batch.waiting.insert(key, why);
                         // Else each further destination could take the time of a whole call.
-                        if self.broker.ping().await.is_err() {
+                        if self.takes_nothing().await {
                             break;
                         }
                     }
@@ -166,14 +177,18 @@ impl Relay<'_> {
         for (position, why) in std::mem::take(&mut batch.failed).into_values() {
             subscriber.failed(lease, position, why).await?;
         }
-        batch.is_broker_down = waits && batch.done.is_empty() && self.broker.ping().await.is_err();
-        if waits && !batch.is_broker_down {
+        batch.stops_all = waits && batch.done.is_empty() && self.takes_nothing().await;
+        if waits && !batch.stops_all {
             let reasons = batch.waiting.clone();
             subscriber.groups.postpone(subscriber.name(), lease, reasons, POSTPONED_MS).await?;
         } else {
             subscriber.done(lease, Vec::new(), true).await?;
         }
         Ok(batch)
+    }
+
+    async fn takes_nothing(&self) -> bool {
+        self.is_refused || self.broker.ping().await.is_err()
     }
 
     /// Takes the messages of each key up to its next change of destination, in the store's order.
@@ -238,7 +253,10 @@ impl Relay<'_> {
                     batch.put_off(&key, None);
                     batch.failed.insert(key.clone(), (position, why));
                 }
-                failure => batch.put_off(&key, Some(failure.to_string())),
+                failure => {
+                    self.is_refused |= matches!(failure, Failure::Refused(_));
+                    batch.put_off(&key, Some(failure.to_string()));
+                }
             }
             behind.insert(key);
         }
@@ -309,7 +327,10 @@ impl Relay<'_> {
         let limit = self.broker.destination(to).await.map_err(|failure| match failure {
             // Other events have other destinations, and must not wait for this one.
             Failure::Refused(why) if to != self.to => NotHandled::Failed(why),
-            Failure::Refused(why) => NotHandled::Later(why),
+            Failure::Refused(why) => {
+                self.is_refused = true;
+                NotHandled::Later(why)
+            }
             Failure::Unavailable(why) | Failure::Unknown(why) => {
                 self.paces.failed(to, &why);
                 NotHandled::Later(why)
