@@ -95,6 +95,14 @@ impl Coordinator {
         self.0.recovery().resources_now()
     }
 
+    /// The `done` and `refused` rules in the settings of a resource.
+    #[doc(hidden)]
+    pub fn responses_at(&self, resource: &str) -> Option<wire::Responses> {
+        let rules = &self.participants().get(resource)?.responses;
+        let done = rules.done.iter().fold(wire::Responses::default(), |all, it| all.done(&**it));
+        Some(rules.refused.iter().fold(done, |all, it| all.refused(&**it)))
+    }
+
     #[doc(hidden)]
     pub fn has_abandoned_branches(&self, resource: &str) -> bool {
         self.0.recovery().has_abandoned_branches(resource)

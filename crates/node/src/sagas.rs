@@ -160,6 +160,11 @@ impl Definitions {
             problem.hide(&self.scope);
             problem
         })?;
+        let rules_at = |resource: &str| self.transactions.coordinator().responses_at(resource);
+        let errors = handfast_saga::errors_with_resources(&definition, rules_at);
+        if !errors.is_empty() {
+            return Err(found(&codes::BAD_SAGA, &errors));
+        }
         lint::check_runs_can_begin(&definition, self.transactions.rules(), now_ms())
             .map_err(|errors| found(&codes::BAD_SAGA, &errors))?;
         let resources = self.transactions.coordinator().local_resources();

@@ -32,7 +32,7 @@ pub(crate) fn applied(branch: &Branch, defaults: Option<&Defaults>) -> Branch {
 }
 
 /// The rules for the responses to a branch's `do`, `try` or `message`.
-fn own_rules(branch: &mut Branch) -> &mut Responses {
+pub(crate) fn own_rules(branch: &mut Branch) -> &mut Responses {
     let call = branch.act.as_mut().or(branch.attempt.as_mut());
     match call.and_then(|call| call.responses.as_deref_mut()) {
         Some(own) => own,

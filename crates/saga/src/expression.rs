@@ -14,6 +14,7 @@ mod syntax;
 mod times;
 pub(crate) mod tree;
 pub(crate) mod value;
+mod zones;
 
 use std::{
     collections::HashMap,

@@ -67,7 +67,7 @@ pub use fields::{Fault, check_branch, check_together, is_plain};
 pub use gid_uses::gid_uses;
 pub use headers::check_header_names;
 #[doc(hidden)]
-pub use lint::{call_limits, only_reads};
+pub use lint::{call_limits, intent::errors_with_resources, only_reads};
 pub use messages::{messages_of, reply_within_ms};
 pub use order::{BRANCHES_MAX, Misplaced, Order, kind_word};
 pub use parse::{

@@ -68,7 +68,11 @@ fn each_guessed_form_is_an_error_only_with_the_edition_and_its_cure_is_none() {
             body("{query: 'query { order(id: {{input.x}}) { id } }'}"),
             body("{query: 'query { order(id: {{json(input.x)}}) { id } }'}"),
         ),
-        ("undo_without_done", undone("POST /"), undone("{call: POST /, responses: {done: [2xx]}}")),
+        (
+            "undo_without_done",
+            undone("POST /"),
+            undone("{call: POST /, responses: {done: [200, 204]}}"),
+        ),
         ("rule_without_status", rule("status >= 400 && body.no"), rule("status == 400 && body.no")),
         (
             "rule_without_null",
@@ -105,9 +109,20 @@ fn only_a_value_within_single_quotes_is_named_and_no_apostrophe() {
         "a eq 'b' and n eq {{input.n}} and c eq 'd'",
         "'{{raw(input.x)}}'",
         "the '90s: {{input.x}}",
+        "La commande d'{{input.x}} n'est pas prête",
+        "Your 27\" monitor ships to {{input.x}}",
     ] {
         assert!(!is_named(plain), "{plain}");
     }
+}
+
+#[test]
+fn brackets_in_a_text_for_people_and_joined_lists_need_no_explicit_form() {
+    for text in ["[{{input.x}}] Order {{input.n}} [shop]", "[1] {{input.x}}"] {
+        let fields = format!("do: {{call: POST /, body: {{text: '{text}'}}}}");
+        assert_eq!(errors(EDITION, &fields), [""; 0], "{text}");
+    }
+    assert_eq!(errors(EDITION, "do: 'GET /{{item}}', for_each: a.new + a.old"), [""; 0]);
 }
 
 #[test]

@@ -14,8 +14,8 @@ use crate::model::Begin;
 const UNQUEUED_LOCK_WAIT: Duration = Duration::from_secs(1);
 /// Most sagas whose queues are listed.
 const QUEUES_MAX: usize = 100;
-const OLDER_NODES: &str = "a node of the cluster has version 0.5.0, which knows no `edition`, `queue`, outbox or delayed \
-     start";
+const OLDER_NODES: &str =
+    "a node of the cluster has version 0.5.0, which knows no `edition`, `queue`, outbox or `delay`";
 const UPGRADE_FIRST: &str = "Upgrade all nodes first.";
 
 impl Api {

@@ -1,13 +1,9 @@
 //! The operators and functions of expressions.
 
-use std::{
-    cmp::Ordering,
-    panic,
-    sync::{Arc, LazyLock},
-};
+use std::cmp::Ordering;
 
-use cel::common::ast::{CallExpr, Expr, IdedExpr, operators as op};
-use chrono::{DateTime, FixedOffset};
+use cel::common::ast::operators as op;
+use chrono::DateTime;
 
 use super::{
     Stop,
@@ -17,6 +13,7 @@ use super::{
     rounding::{self, RoundingMode},
     times::{self, duration, timestamp},
     value::{NOT_KEPT, Value, has_field},
+    zones::part_of_time,
 };
 use crate::frozen::amounts::{is_amount, is_number, is_same_amount, is_written_amount};
 
@@ -158,8 +155,6 @@ const NOT_A_NUMBER: &str = "a text is not a number; remove any currency and sepa
 
 /// The steps that an operation on times costs.
 const TIME_STEPS: usize = 64;
-
-static LIBRARY: LazyLock<Arc<cel::Env>> = LazyLock::new(|| Arc::new(cel::Env::stdlib()));
 
 impl Function {
     /// The function with this name and so many arguments. The error says what may be meant.
@@ -492,26 +487,4 @@ fn url_decoded(text: &str) -> Result<String, Stop> {
         }
     }
     String::from_utf8(bytes).map_err(|_| failed("`urlDecode` gives bytes that are not UTF-8"))
-}
-
-/// Calls a `get…` function of the library, which knows zones. It may panic at the ends of their
-/// ranges.
-fn part_of_time(
-    function: &str,
-    time: &DateTime<FixedOffset>,
-    zone: &str,
-) -> Result<Value, &'static str> {
-    let call = || {
-        let mut context = cel::Context::with_env(Arc::clone(&LIBRARY));
-        context.add_variable_from_value("time", cel::Value::Timestamp(time.to_utc().into()));
-        context.add_variable_from_value("zone", cel::Value::String(Arc::new(zone.into())));
-        let variable = |name: &str| IdedExpr { id: 0, expr: Expr::Ident(name.into()) };
-        let (target, args) = (Some(Box::new(variable("time"))), vec![variable("zone")]);
-        let expr = Expr::Call(CallExpr { func_name: function.into(), target, args });
-        context.resolve(&IdedExpr { id: 0, expr })
-    };
-    match panic::catch_unwind(panic::AssertUnwindSafe(call)) {
-        Ok(Ok(cel::Value::Int(number))) => Ok(Number::whole(number).into()),
-        _ => Err("there is no such zone"),
-    }
 }

@@ -378,7 +378,12 @@ impl<'a> Builder<'a> {
         let it = match it {
             Function::Add if args.iter().any(Node::is_meant_as_text) => Function::AddTexts,
             Function::Equal(wanted) if args.iter().all(is_string) => Function::EqualTexts(wanted),
-            Function::Order(order, wanted) if args.iter().all(is_string) => {
+            Function::Order(order, wanted)
+                if args.iter().any(is_string)
+                    && args
+                        .iter()
+                        .all(|it| is_string(it) || matches!(it, Node::Value(Value::Text(_)))) =>
+            {
                 Function::OrderTexts(order, wanted)
             }
             other => other,

@@ -6,20 +6,25 @@ mod quotes;
 use std::sync::Arc;
 
 use handfast_schema::Types;
-use handfast_wire::{Branch, BranchKind, Definition, FindingLevel, SagaFinding, template::Name};
+use handfast_wire::{
+    Branch, BranchKind, Definition, FindingLevel, Responses, SagaFinding, template::Name,
+};
 use serde_json::Value;
 
 use super::warning;
 use crate::{
     Expression, conditions,
+    defaults::own_rules,
     edition::Edition,
     expression::functions::Function,
     fields::calls,
+    functions::runs_function,
     order::kind,
     responses::{Form, Meaning, Rule, all_of, rules_of},
     template::{self, GID},
 };
 
+const UNDO_WITHOUT_DONE: &str = "undo_without_done";
 /// No service uses these statuses, so a rule that takes one of them takes a range.
 const UNASSIGNED_STATUSES: [u16; 3] = [398, 478, 578];
 /// A string in one of these formats is never an amount.
@@ -50,6 +55,23 @@ pub(crate) fn errors(definition: &Definition) -> Vec<SagaFinding> {
         ..found
     };
     findings(definition, Demand::Refuse).into_iter().map(error).collect()
+}
+
+/// The errors that a valid definition has because of the `done` and `refused` rules in its
+/// resources' settings, which `rules_at` gives by the resource's name.
+pub fn errors_with_resources(
+    definition: &Definition,
+    rules_at: impl Fn(&str) -> Option<Responses>,
+) -> Vec<SagaFinding> {
+    let Ok(mut definition) = crate::expanded(definition) else { return Vec::new() };
+    for branch in definition.branches.iter_mut().filter(|it| !runs_function(it)) {
+        if let Some(of_resource) = rules_at(&branch.resource) {
+            let own = own_rules(branch);
+            *own = own.over(&of_resource);
+        }
+    }
+    // The saga's author cannot change a resource's own conditions.
+    errors(&definition).into_iter().filter(|it| it.code == UNDO_WITHOUT_DONE).collect()
 }
 
 fn findings(definition: &Definition, demand: Demand) -> Vec<SagaFinding> {
@@ -107,7 +129,7 @@ fn null_error(branch: &Branch) -> Option<SagaFinding> {
     conditions_of_responses(branch).into_iter().find_map(|(field, condition)| {
         let name = condition.field_judged_by_name()?;
         let message = format!("in `{field}`, a rule reads {name} without saying what null means");
-        let better = format!("add `{name} != null` or `{name} == null` after `has({name})`");
+        let better = format!("add `{name} != null` after `has({name})`");
         Some(warning("rule_without_null", Some(branch), message, better))
     })
 }
@@ -125,6 +147,16 @@ fn two_strings(
     expressions.into_iter().find_map(|(field, expression)| {
         let (operator, [a, b]) = expression.operator_between(is_string)?;
         let (verb, other_form) = match operator {
+            // It must give a list.
+            Function::Add if field == "for_each" => return None,
+            Function::Add if demand == Demand::Refuse => (
+                "adds",
+                format!("`string({a}) + string({b})` for text, or `[] + {a} + {b}` for lists"),
+            ),
+            Function::Equal(_) if demand == Demand::Refuse => {
+                let forms = format!("`string({a})` and `string({b})` for text");
+                ("compares", format!("{forms}, or `json({a})` and `json({b})` for any values"))
+            }
             Function::Add => ("adds", format!("`string({a}) + string({b})` for text")),
             Function::Equal(true) => ("compares", format!("`string({a}) == string({b})` for text")),
             Function::Equal(false) => {
@@ -146,7 +178,9 @@ fn two_strings(
                 format!("`{field}` {verb} {a} and {b}, which may be texts or amounts")
             }
         };
-        let better = format!("write {other_form}, or `double({a})` and `double({b})` for amounts");
+        let better = format!(
+            "write `double({a})` and `double({b})` for numbers and amounts, or {other_form}"
+        );
         Some(warning("ambiguous_strings", Some(branch), message, better))
     })
 }
@@ -173,9 +207,9 @@ fn undo_without_done(branch: &Branch, demand: Demand) -> Option<SagaFinding> {
     );
     let better = format!(
         "give `{field}` its own rule, such as `responses: {{done: [\"body.status == \
-         'refunded'\"]}}`, or `done: [2xx]` if the status is enough"
+         'refunded'\"]}}`, or `done: [200, 201, 204]` if the status is enough"
     );
-    Some(warning("undo_without_done", Some(branch), message, better))
+    Some(warning(UNDO_WITHOUT_DONE, Some(branch), message, better))
 }
 
 fn rule_without_status(branch: &Branch) -> Option<SagaFinding> {

@@ -77,3 +77,20 @@ async fn explicit_forms_escape_a_quote_and_order_texts_that_look_like_amounts() 
     }
     assert_eq!(service.calls(), ["do GET /people?$filter=name%20eq%20%27O%27%27Neil%27"]);
 }
+
+#[tokio::test]
+async fn a_condition_in_a_resources_settings_needs_the_undos_own_done() {
+    let service = Service::start(|_| (200, Json::Null)).await;
+    let done = ("resources.svc.responses.done", "body.status == 'paid'");
+    let world = World::new(&[("resources.svc.url", &service.url), done]);
+    assert_eq!(apply(&world, &order(1, None)).await.status, 200);
+    let mut saga = order(2, Some(2027));
+    let refused = apply(&world, &saga).await;
+    assert!(
+        refused.status == 422 && refused.body.to_string().contains("no `done`"),
+        "{}",
+        refused.body
+    );
+    saga["branches"][0]["undo"] = json!({ "call": "POST /refund", "responses": { "done": [200] } });
+    assert_eq!(apply(&world, &saga).await.status, 200);
+}

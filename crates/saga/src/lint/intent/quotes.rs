@@ -40,12 +40,22 @@ fn has_declared_syntax(headers: &BTreeMap<String, String>, body: &str) -> bool {
 
 /// A text with the signs that a URL may write as escapes.
 fn with_signs(text: &str) -> String {
-    let signs = [("%20", " "), ("%27", "'"), ("%28", "("), ("%7B", "{"), ("%7D", "}")];
+    let signs = [
+        ("%20", " "),
+        ("%27", "'"),
+        ("%28", "("),
+        ("%5B", "["),
+        ("%5D", "]"),
+        ("%7B", "{"),
+        ("%7D", "}"),
+    ];
     signs.iter().fold(text.into(), |text: String, (escape, sign)| text.replace(escape, sign))
 }
 
-fn name_of(value: Placeholder<'_>) -> String {
-    crate::quoted(value.0.trim_end_matches('?'))
+/// The template that gives a value to a function, and is optional if the value's is.
+fn call_of(function: &str, value: Placeholder<'_>) -> String {
+    let name = crate::quoted(value.0.trim_end_matches('?'));
+    format!("`{{{{{function}({name}){}}}}}`", if value.is_optional() { "?" } else { "" })
 }
 
 pub(super) fn value_between_quotes(branch: &Branch) -> Option<SagaFinding> {
@@ -62,25 +72,32 @@ pub(super) fn value_between_quotes(branch: &Branch) -> Option<SagaFinding> {
                 "single quotes, and a quote in it, as in O'Neil, is not escaped",
             ),
         };
-        let (name, message) =
-            (name_of(value), format!("in `{field}`, {value} stands between {fact}"));
+        let message = format!("in `{field}`, {value} stands between {fact}");
         let better = format!(
-            "write `{{{{{function}({name})}}}}` in place of the quoted string, or \
-             `{{{{raw({name})}}}}` to insert the text unchanged"
+            "in a text for people, write {}; in a query or other code, write {} in place of the \
+             whole quoted string, and join its parts there, as in `{function}('Hi ' + x)`",
+            call_of("raw", value),
+            call_of(function, value)
         );
         Some(warning("value_between_quotes", Some(branch), message, better))
     })
 }
 
 fn first_between_double_quotes<'t>(segments: &[Segment<'t>]) -> Option<Placeholder<'t>> {
-    let mut quotes = 0;
+    let (mut quotes, mut within) = (0, None);
     for segment in segments {
         match *segment {
             Segment::Text(text) => {
-                quotes += text.matches('"').count() - text.matches("\\\"").count();
-                quotes += text.matches("%22").count();
+                let more = text.matches('"').count() - text.matches("\\\"").count()
+                    + text.matches("%22").count();
+                if more > 0 && within.is_some() {
+                    return within;
+                }
+                quotes += more;
             }
-            Segment::Value(value) if quotes % 2 == 1 && !value.is_raw() => return Some(value),
+            Segment::Value(value) if quotes % 2 == 1 && !value.is_raw() => {
+                within = within.or(Some(value));
+            }
             Segment::Value(_) => {}
         }
     }
@@ -101,6 +118,11 @@ fn first_between_single_quotes<'t>(segments: &[Segment<'t>]) -> Option<Placehold
             }
         };
         for (at, letter) in text.char_indices() {
+            let is_in_word =
+                follows_word && text[at..].chars().nth(1).is_some_and(char::is_alphabetic);
+            if letter == '\'' && is_in_word {
+                continue;
+            }
             if letter == '\'' && is_open && within.is_some() {
                 return within;
             }
@@ -120,10 +142,10 @@ pub(super) fn value_in_syntax(branch: &Branch) -> Option<SagaFinding> {
         let value = first_in_syntax(&segments)?;
         let message =
             format!("in `{field}`, {value} stands in a text that looks like JSON or GraphQL");
-        let name = name_of(value);
         let better = format!(
-            "write `{{{{json({name})}}}}` to insert it as JSON, or `{{{{raw({name})}}}}` to insert \
-             the text unchanged"
+            "write {} to insert it as JSON, or {} to insert the text unchanged",
+            call_of("json", value),
+            call_of("raw", value)
         );
         Some(warning("value_in_guessed_syntax", Some(branch), message, better))
     })
@@ -137,14 +159,21 @@ fn first_in_syntax<'t>(segments: &[Segment<'t>]) -> Option<Placeholder<'t>> {
     let whole: String = segments.iter().map(literal).collect();
     let decoded = with_signs(&whole);
     let query = decoded.split_once("query=").map_or(&*decoded, |(_, query)| query);
-    let is_list = whole.trim_start().starts_with('[') && whole.trim_end().ends_with(']');
+    let is_list = whole.trim_start().starts_with('[')
+        && segments.last().map(literal).is_some_and(|last| last.trim_end().ends_with(']'))
+        && !whole.contains(char::is_alphabetic);
     let is_guessed_throughout = is_list || is_graphql(query);
     let (mut json, mut fields) = (EmbeddedJson::default(), FormFields::default());
+    let mut open_brackets = 0;
     for segment in segments {
+        let text = with_signs(literal(segment));
+        open_brackets += text.matches(['[', '{']).count().cast_signed();
+        open_brackets -= text.matches([']', '}']).count().cast_signed();
         json.read(literal(segment));
         fields.read(literal(segment));
         if let Segment::Value(value) = *segment
-            && (is_guessed_throughout || json.is_open() || fields.open_json().is_some())
+            && (is_guessed_throughout
+                || open_brackets > 0 && (json.is_open() || fields.open_json().is_some()))
             && !matches!(value.expression(), Ok(Some(it)) if it.states_its_form())
         {
             return Some(value);
