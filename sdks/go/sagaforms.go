@@ -2,6 +2,7 @@ package handfast
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
 
 	"handfast/internal/values"
@@ -35,6 +36,11 @@ func (d *declaration) checkExplicitForms() error {
 			const format = "saga %s: a condition compares `%s` with null, but a nil slice " +
 				"arrives as an empty list: write `ran(%[2]s)` or `size(%[2]s) == 0`"
 			found = append(found, mistake(format, d.label(), nameInCondition(branch.Name)))
+		}
+		mayNotRun := branch.If != "" || branch.OnRefusal == "continue"
+		if mayNotRun && d.hasUnclearNullTest(branch.Name) {
+			message := fmt.Sprintf(nullTestFormat, nameInCondition(branch.Name))
+			found = append(found, mistake("saga %s: %s", d.label(), message))
 		}
 	}
 	return errors.Join(found...)

@@ -35,22 +35,27 @@ func (d *declaration) warnOfDefaults(logger *slog.Logger, valueName string, near
 	}
 }
 
-// warnOfNullTests finds the conditions that would take a step that is done for a refused one.
+const nullTestFormat = "a condition compares `%[1]s` with null, which is also its output " +
+	"if it is done and returns nil. To test the step, write `refused(%[1]s)` or `ran(%[1]s)`"
+
 func (d *declaration) warnOfNullTests(logger *slog.Logger) {
-	const format = "handfast: a condition compares `%[1]s` with null, which is also its output " +
-		"if it is done and returns nil. To test the step, write `refused(%[1]s)` or `ran(%[1]s)`"
-	conditions := d.conditions()
 	for _, branch := range d.branches {
-		served, isFunction := d.functions[branch.Name]
-		name := nameInCondition(branch.Name)
-		// Beside ran(step), null clearly means the step's value.
-		unclear := slices.DeleteFunc(slices.Clone(conditions), func(condition string) bool {
-			return strings.Contains(condition, "ran("+name+")")
-		})
-		if isFunction && served.output.mayBeNil() && frozen.TestsForNull(unclear, branch.Name) {
-			logger.Warn(fmt.Sprintf(format, name), "saga", d.label())
+		if d.hasUnclearNullTest(branch.Name) {
+			message := fmt.Sprintf(nullTestFormat, nameInCondition(branch.Name))
+			logger.Warn("handfast: "+message, "saga", d.label())
 		}
 	}
+}
+
+// hasUnclearNullTest reports whether a condition would take this step, if it is done, for a
+// refused one.
+func (d *declaration) hasUnclearNullTest(step string) bool {
+	served, isFunction := d.functions[step]
+	// Beside ran(step), null clearly means the step's value.
+	unclear := slices.DeleteFunc(slices.Clone(d.conditions()), func(condition string) bool {
+		return strings.Contains(condition, "ran("+nameInCondition(step)+")")
+	})
+	return isFunction && served.output.mayBeNil() && frozen.TestsForNull(unclear, step)
 }
 
 var identifier = regexp.MustCompile(`^[A-Za-z_]\w*$`)

@@ -216,3 +216,17 @@ func TestAnEditionAsksForExplicitForms(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEditionRefusesANullTestOfAStepThatMayNotRun(t *testing.T) {
+	type cart struct{}
+	nothing := func(context.Context, *handfast.SagaCall[cart]) (*int, error) { return nil, nil }
+	declare := func(edition int, condition string) error {
+		saga, _ := editionSaga[cart](edition)
+		handfast.WorkerStep(saga, branch{Name: "card", OnRefusal: "continue"}, nothing, nil)
+		handfast.WorkerStep(saga, branch{Name: "bill", If: condition}, nothing, nil)
+		_, err := saga.Definition()
+		return err
+	}
+	expectMistake(t, declare(2027, "card == null"), "refused(card)")
+	check(t, declare(2027, "refused(card)") == nil && declare(0, "card == null") == nil)
+}

@@ -56,12 +56,22 @@ test("an unknown edition is refused at once", async () => {
   }
 });
 
+test("with the edition, a null test of a step that may not run is refused", () => {
+  const declare = (edition: Edition | undefined, condition: string) =>
+    saga("s", { version: 1, edition })
+      .external("card", { on_refusal: "continue", do: () => undefined })
+      .external("invoice", { if: condition, do: () => 1 });
+  assert.throws(() => declare(2027, "card == null").definition(), /`refused\(card\)`/);
+  assert.equal(declare(2027, "refused(card)").definition().branches.length, 2);
+  assert.equal(declare(undefined, "card == null").definition().branches.length, 2);
+});
+
 test("a saga's edition is stored, and its source text decides nothing", (t) => {
   collectWarnings(t, "HANDFAST_UNDEFINED_OUTPUT");
   for (const edition of EDITIONS) {
     const declared = saga("s", { version: 1, edition })
       .external("a", { if: "input.a", do: () => undefined, undo: ({ key }) => key })
-      .external("b", { if: "a == null", do: () => 1 });
+      .external("b", { if: "ran(a) && a == null", do: () => 1 });
     const definition = declared.definition();
     assert.deepEqual([definition.edition, definition.defaults], [edition, undefined]);
     assert.equal(JSON.stringify(definition.branches[0]?.undo).includes('"output"'), !!edition);

@@ -26,6 +26,7 @@ import type {
 } from "./types.js";
 import { fieldLostInUnion } from "./unions.js";
 import { isOmitted, refusePromises, writeOutput } from "./values.js";
+import { refuseUnclearNullTests } from "./warnings.js";
 
 /** Long enough for a restart or a rolling deployment, which the node's 30 s are not. */
 const RETRY = { attempts: 10, within_ms: 900_000 };
@@ -121,6 +122,7 @@ export class Declaration {
   }
 
   definition(): wire.SagaDefinition {
+    if (!this.#defaults.guessesFromSource) refuseUnclearNullTests(this, this.#branches);
     const input = jsonSchemaOf(this.settings.input);
     const head = { name: this.name, ...this.#wireSettings(), input, branches: [] };
     const whole = { ...new DefinitionStrings(true).saga(head), branches: this.#branches };

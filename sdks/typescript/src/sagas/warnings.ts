@@ -35,22 +35,49 @@ export function warnAtStart(saga: Declaration, { findings = [], definition }: wi
   warnOfTimeDefaults(saga, definition.input);
 }
 
+function conditionsIn(branches: readonly wire.Branch[]): string {
+  return textsIn(branches.map((one) => [one.if, one.require, one.accept])).join("\n");
+}
+
+/** The functions whose output a condition compares with null. */
+function nullTests(saga: Declaration, branches: readonly wire.Branch[]): wire.Branch[] {
+  const conditions = conditionsIn(branches);
+  return branches.filter(({ name, for_each }) => {
+    if (!saga.functions.has(name) || for_each !== undefined) return false;
+    const output = String.raw`(?<![\w.'"])(?:${formsOf(name)})(?![\w.[])`;
+    const nullTest = new RegExp(String.raw`${output}\s*[!=]=\s*null\b|\bnull\s*[!=]=\s*${output}`);
+    return nullTest.test(conditions);
+  });
+}
+
+/** A pattern for the ways in which a condition names a step's output. */
+function formsOf(name: string): string {
+  const escaped = name.replaceAll(".", "\\.");
+  return String.raw`(?:outputs\.)?${escaped}|outputs\[\s*["']${escaped}["']\s*\]`;
+}
+
+function nullTestMessage(saga: Declaration, name: string): string {
+  return (
+    `saga ${saga.label}: a condition compares \`${name}\` with null, which can also be the ` +
+    "output of a function that has succeeded and returned nothing. To test the step, write " +
+    `\`refused(${name})\` or \`ran(${name})\``
+  );
+}
+
 /** Return types do not exist at run time, so any function may return nothing. */
 function warnOfNullTests(saga: Declaration, branches: readonly wire.Branch[]): void {
-  const conditions = textsIn(branches.map((one) => [one.if, one.require, one.accept])).join("\n");
-  for (const { name, for_each } of branches) {
-    if (!saga.functions.has(name) || for_each !== undefined) continue;
-    const escaped = name.replaceAll(".", "\\.");
-    const forms = String.raw`(?:outputs\.)?${escaped}|outputs\[\s*["']${escaped}["']\s*\]`;
-    const output = String.raw`(?<![\w.'"])(?:${forms})(?![\w.[])`;
-    const nullTest = new RegExp(String.raw`${output}\s*[!=]=\s*null\b|\bnull\s*[!=]=\s*${output}`);
-    if (!nullTest.test(conditions)) continue;
-    warn(
-      "HANDFAST_NULL_TEST",
-      `saga ${saga.label}: a condition compares \`${name}\` with null, which can also be the ` +
-        "output of a function that has succeeded and returned nothing. To test the step, write " +
-        `\`refused(${name})\` or \`ran(${name})\` in the saga's next version`,
-    );
+  for (const { name } of nullTests(saga, branches)) {
+    warn("HANDFAST_NULL_TEST", `${nullTestMessage(saga, name)} in the saga's next version`);
+  }
+}
+
+/** @throws TypeError if null may mean both that a step did not run and that it returned nothing. */
+export function refuseUnclearNullTests(saga: Declaration, branches: readonly wire.Branch[]): void {
+  for (const branch of nullTests(saga, branches)) {
+    const mayNotRun = branch.if !== undefined || branch.on_refusal === "continue";
+    const asks = new RegExp(String.raw`\b(?:ran|refused)\(\s*(?:${formsOf(branch.name)})\s*\)`);
+    if (mayNotRun && !asks.test(conditionsIn(branches)))
+      throw new TypeError(nullTestMessage(saga, branch.name));
   }
 }
 

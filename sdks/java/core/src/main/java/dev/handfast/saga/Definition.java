@@ -115,21 +115,26 @@ final class Definition {
       }
     }
     for (Definition definition : definitions.values()) {
-      definition.functions.values().forEach(definition::warnOfNullTest);
+      definition.functions.values().forEach(definition::checkNullTests);
     }
     return definitions;
   }
 
   /** A function with an output type may return null too, and then looks as if it had not run. */
-  private void warnOfNullTest(SagaFunction<?, ?> step) {
+  private void checkNullTests(SagaFunction<?, ?> step) {
     if (step instanceof Delivery || listExpressionOf(step) != null) {
       return;
     }
+    String message =
+        "a condition tests the output of `%s`, which may return nothing: ".formatted(step.name)
+            + "to test the step, write `refused(%1$s)` or `ran(%1$s)`".formatted(step.name);
+    if (!saga.edition.guessesOutputForNothing()
+        && Nothing.isUnclear(branches.get(step), branches.values())) {
+      throw mistake(message);
+    }
     boolean isGuessed = step.type == Void.class && !outputForNothing(step).equals("null");
     if (isGuessed || Nothing.isComparedWithNull(step.name, branches.values())) {
-      warn(
-          "a condition tests the output of `%s`, which may return nothing: ".formatted(step.name)
-              + "to test the step, write `refused(%1$s)` or `ran(%1$s)`".formatted(step.name));
+      warn(message);
     }
   }
 

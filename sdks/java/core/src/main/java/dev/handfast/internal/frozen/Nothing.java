@@ -45,12 +45,24 @@ public final class Nothing {
     return !askers.isEmpty() && mayBeLeftOut ? Json.write(Outputs.NOTHING) : "null";
   }
 
-  /** Whether an expression compares the step's whole output with null. This is for a warning. */
+  /** Whether an expression compares the step's whole output with null. */
   public static boolean isComparedWithNull(String step, Collection<Map<String, Object>> branches) {
     String output = "(?<![\\w.'\"])" + Pattern.quote(step) + "(?![\\w.\\[])";
     Pattern comparison =
         Pattern.compile(output + "\\s*[!=]=\\s*null\\b|\\bnull\\s*[!=]=\\s*" + output);
     return textsOf(branches).anyMatch(comparison.asPredicate());
+  }
+
+  /** Whether a condition could take this step, if it is done, for one that has not run. */
+  public static boolean isUnclear(
+      Map<String, Object> step, Collection<Map<String, Object>> branches) {
+    String name = (String) step.get("name");
+    boolean isOptional = step.containsKey("if") || "continue".equals(step.get("on_refusal"));
+    String named = "(?<![\\w-])" + Pattern.quote(name) + "(?![\\w-])";
+    Pattern question = Pattern.compile("\\b(?:ran|refused)\\([^)]*" + named);
+    return isOptional
+        && isComparedWithNull(name, branches)
+        && !question.matcher(branches.toString()).find();
   }
 
   /** All strings, with each output under its plain name. */

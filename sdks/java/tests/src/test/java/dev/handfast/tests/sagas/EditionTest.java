@@ -3,6 +3,7 @@ package dev.handfast.tests.sagas;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.handfast.AbortedException;
 import dev.handfast.Branch;
@@ -116,6 +117,14 @@ class EditionTest extends WorkerTestBase {
     saga.external("bill", call -> {}).with(step -> step.onlyIf("true || size(card) == 0"));
     node.worker(saga);
     assertEquals(hasEdition ? null : Map.of(), submit().await().output("card", Object.class));
+  }
+
+  @Test
+  void aNullTestOfAStepThatMayNotRunIsRefused() {
+    saga.edition(2027).external("card", call -> {}).with(step -> step.onRefusal("continue"));
+    saga.external("bill", call -> {}).with(step -> step.onlyIf("card == null"));
+    var refusal = assertThrows(RuntimeException.class, () -> node.worker(saga));
+    assertTrue(refusal.getMessage().contains("`refused(card)`"), refusal.getMessage());
   }
 
   @Test
