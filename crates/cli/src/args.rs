@@ -176,6 +176,16 @@ pub enum Command {
     /// Compare the behaviour and cost of commit protocols in virtual time.
     #[cfg(feature = "demos")]
     Lab(Lab),
+    /// Print the SQL for all tables that the SDKs keep in an application's database.
+    ///
+    /// These are the tables of the outbox, the barrier, fences and read models. The statements
+    /// create only what does not exist, so put them into a migration as they are. The tables that
+    /// the node itself writes are in the SQL of `init`.
+    Tables {
+        /// The application's database.
+        #[arg(long = "for", value_name = "DATABASE")]
+        database: Database,
+    },
     /// Create the table through which an application starts sagas with its own commits.
     Outbox(Outbox),
     /// Create and prune the table that protects a service from repeated and late calls.

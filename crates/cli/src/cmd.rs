@@ -40,6 +40,7 @@ pub mod store;
 pub mod stream;
 pub mod subject;
 mod suspensions;
+pub mod tables;
 mod ticker;
 pub mod tx;
 pub mod workers;

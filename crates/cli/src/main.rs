@@ -88,6 +88,7 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
             Command::Lab(args) => cmd::lab::run(args, output),
             #[cfg(not(feature = "demos"))]
             Command::Check(_) => unreachable!("clap wants what to check"),
+            Command::Tables { database } => Ok(cmd::tables::run(database, output)),
             Command::Outbox(args) => Ok(cmd::outbox::run(&args, output)),
             Command::Barrier(args) => cmd::barrier::run(args, output).await,
             Command::Completions { shell } => Ok(cmd::generate::completions(shell, output)),

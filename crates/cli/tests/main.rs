@@ -44,6 +44,7 @@ mod show;
 mod start;
 mod status;
 mod stream;
+mod tables;
 mod tx;
 mod usage;
 mod workers;

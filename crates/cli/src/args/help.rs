@@ -12,7 +12,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     ("Work with events", &["stream", "group", "flow", "schema", "projection", "subject"]),
     ("See what is happening", &["status", "search", "resource", "workers", "audit"]),
     ("Back up and recover", &["backup", "restore", "loss"]),
-    ("Build and test services", &["outbox", "barrier", "check"]),
+    ("Build and test services", &["tables", "outbox", "barrier", "check"]),
     ("Study the protocols", &["sim", "lab"]),
 ];
 
