@@ -63,6 +63,8 @@ mod refusal;
 mod register;
 mod retry_later;
 mod saga;
+#[cfg(feature = "schemars")]
+mod schema;
 mod start;
 mod step;
 mod values;

@@ -56,3 +56,27 @@ async fn an_old_parent_keeps_starting_its_old_child() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_derived_schema_checks_inputs_and_ignores_names_and_comments() {
+    /// An order.
+    #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+    struct Order {
+        /// For people.
+        title: String,
+    }
+    #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+    struct OrderV1 {
+        title: String,
+    }
+    let Some(hf) = node() else { return };
+    let name = name();
+    let mut saga = Saga::<Order>::new(&name, 1).derive_input_schema();
+    let copy = Saga::<OrderV1>::new(&name, 1).derive_input_schema();
+    assert_eq!(saga.definition().unwrap().input, copy.definition().unwrap().input);
+    saga.external("charge", async |_| Ok(()));
+    hf.sagas().store(&saga.full_definition().unwrap()).await.unwrap();
+    let run = RunSaga { input: Some(json!({ "title": 7 })), ..RunSaga::default() };
+    let refused = hf.sagas().start(&name, &run).await.unwrap_err();
+    assert_eq!(refused.problem().unwrap().code, "bad_input");
+}

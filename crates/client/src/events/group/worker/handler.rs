@@ -80,7 +80,11 @@ impl<E: Display, F: AsyncFn(TakenEvent) -> Result<(), E>> Run<F> {
                 tracing::warn!(group, position, reason, "the consumer waits for its database");
             }
             let mut backoff = Backoff::polling();
-            while backoff.wait().await && !self.is_ending.load(Relaxed) && !probe.is_up().await {}
+            while backoff.wait().await {
+                if self.is_ending.load(Relaxed) || probe.is_up().await {
+                    break;
+                }
+            }
             if self.is_ending.load(Relaxed) {
                 return None;
             }
