@@ -1,7 +1,7 @@
 name: order
 version: 1
+edition: 2027
 deadline: 7d
-defaults: { on_exhausted: pause }
 input: { required: [card, amount, item, address] }
 branches:
   - { name: charge, resource: payments, kind: step, responses: { refused: [402] },

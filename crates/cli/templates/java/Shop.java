@@ -5,7 +5,6 @@ import dev.handfast.Branch;
 import dev.handfast.Call;
 import dev.handfast.Handfast;
 import dev.handfast.Message;
-import dev.handfast.OnExhausted;
 import dev.handfast.Outbox;
 import dev.handfast.ProblemException;
 import dev.handfast.Request;
@@ -41,7 +40,7 @@ public class Shop {
   static final String FIND = "SELECT 1 FROM stock WHERE item = ?";
   static final String SERVER =
       System.getenv().getOrDefault("HANDFAST_SERVER", "http://127.0.0.1:7400");
-  static final Handfast hf = Handfast.builder(SERVER).build();
+  static final Handfast hf = Handfast.builder(SERVER).edition(2027).build();
 
   public record Order(String card, Long amount, String item, String address) {}
 
@@ -51,7 +50,7 @@ public class Shop {
 
   static Saga<Order> checkout(Database database) {
     var checkout = Saga.of("checkout", 1, Order.class).deadline(Duration.ofDays(1));
-    checkout.onExhausted(OnExhausted.PAUSE);
+    checkout.edition(2027);
     var payment =
         Map.of("card", Template.of("{{input.card}}"), "amount", Template.of("{{input.amount}}"));
     checkout.add(

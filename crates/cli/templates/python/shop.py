@@ -25,7 +25,7 @@ class Order:
     address: str
 
 
-checkout = Saga("checkout", version=1, input=Order, deadline="1d", on_exhausted="pause")
+checkout = Saga("checkout", version=1, edition=2027, input=Order, deadline="1d")
 checkout.step(
     "charge",
     "payments",
@@ -56,7 +56,7 @@ checkout.step(
 )
 
 connect = partial(psycopg.connect, os.environ["DATABASE"])
-app, hf = Flask(__name__), Handfast(literal_strings=True)
+app, hf = Flask(__name__), Handfast(edition=2027)
 steps = Steps(connect, secret=Path("shop.secret").read_text().strip())
 app.post("/handfast/ask")(steps.ask)
 

@@ -12,9 +12,9 @@ const TAKE = "UPDATE stock SET free = free - 1 WHERE item = $1 AND free > 0";
 const PUT_BACK = "UPDATE stock SET free = free + 1 WHERE item = $1";
 const FIND = "SELECT 1 FROM stock WHERE item = $1";
 
-const hf = new Handfast(undefined, { literalStrings: true });
+const hf = new Handfast(undefined, { edition: 2027 });
 const pool = new pg.Pool({ connectionString: process.env.DATABASE }).on("error", console.error);
-const step = steps({ pool, secret: readFileSync("shop.secret", "utf8").trim() });
+const step = steps({ pool, edition: 2027, secret: readFileSync("shop.secret", "utf8").trim() });
 const Order = z.object({
   card: z.string().min(1),
   amount: z.int().positive(),
@@ -24,9 +24,9 @@ const Order = z.object({
 
 const checkout = saga("checkout", {
   version: 1,
+  edition: 2027,
   input: Order,
   deadline: "1d",
-  onExhausted: "pause",
   pool,
 })
   .branch("charge", {

@@ -14,9 +14,9 @@ const Order = z.object({
 
 const purchase = saga("purchase", {
   version: 1,
+  edition: 2027,
   input: Order,
   deadline: "1d",
-  onExhausted: "pause",
 })
   .external("charge", {
     do({ input, gid, key }) {
@@ -55,4 +55,4 @@ function revert(key: string, line: string): void {
   inEffect.set(key, false);
 }
 
-await new Handfast().worker(purchase).run();
+await new Handfast(undefined, { edition: 2027 }).worker(purchase).run();

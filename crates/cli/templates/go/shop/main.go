@@ -43,7 +43,7 @@ type Call = handfast.SagaCall[Order]
 
 var (
 	server   = cmp.Or(os.Getenv("HANDFAST_SERVER"), "http://127.0.0.1:7400")
-	hf       = must(handfast.New(handfast.Config{URL: server}))
+	hf       = must(handfast.New(handfast.Config{URL: server, Edition: 2027}))
 	pool     = must(sql.Open("pgx", os.Getenv("DATABASE")))
 	database = handfast.SQL(pool)
 	checkout = newCheckout()
@@ -51,7 +51,7 @@ var (
 
 func newCheckout() *handfast.Saga[Order] {
 	saga := handfast.NewSaga[Order](handfast.SagaConfig{
-		Name: "checkout", Version: 1, Deadline: 24 * time.Hour, OnExhausted: "pause",
+		Name: "checkout", Version: 1, Edition: 2027, Deadline: 24 * time.Hour,
 	})
 	payment := map[string]handfast.Template{"card": "{{input.card}}", "amount": "{{input.amount}}"}
 	handfast.AddBranch[any](saga, handfast.Branch{
