@@ -10,12 +10,13 @@ import (
 
 var createdName = regexp.MustCompile(`^CREATE (?:TABLE|INDEX) IF NOT EXISTS (\w+)`)
 
-// Each query looks where CREATE would. A table later on PostgreSQL's search path may be another
-// application's.
+// A table later on PostgreSQL's search path may be another application's, so it counts only for a
+// user who cannot create one.
 var countNamed = map[conn.Dialect]string{
 	conn.Postgres: "SELECT count(*) FROM pg_catalog.pg_class c " +
 		"JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace " +
-		"WHERE n.nspname = current_schema() AND c.relname = '%s'",
+		"WHERE c.oid = to_regclass('%s') AND (n.nspname = current_schema() " +
+		"OR NOT has_schema_privilege(current_schema(), 'CREATE'))",
 	conn.MySQL: "SELECT count(*) FROM information_schema.tables " +
 		"WHERE table_schema = DATABASE() AND table_name = '%s'",
 }

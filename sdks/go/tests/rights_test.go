@@ -59,3 +59,13 @@ func TestTablesThatExistNeedNoRightToCreate(t *testing.T) {
 		must(0, limited.InstallOutbox(t.Context()))
 	}
 }
+
+func TestTablesLaterOnTheSearchPathCountWithoutTheRightToCreate(t *testing.T) {
+	s := createDatabase("", "HANDFAST_TEST_POSTGRES")
+	t.Cleanup(s.drop)
+	must(0, s.Database.Install(t.Context()))
+	must(s.pool.Exec("CREATE SCHEMA app"))
+	name := must(url.Parse(s.url)).Path[1:]
+	must(s.pool.Exec("ALTER DATABASE " + name + " SET search_path = app, public"))
+	must(0, s.withoutCreate(t).Install(t.Context()))
+}
