@@ -40,6 +40,7 @@ type KeyRule struct {
 	// alone then tells callers apart, so a retry with a renewed token gets the stored response. It
 	// must verify the credentials, because a replay skips the handler. The User of the rule without
 	// a Route is also that of each rule that has neither a User nor a Caller.
+	// The id must be unique across tenants, as in "tenant/id".
 	User func(*http.Request) string
 	// Caller has the headers that identify the caller, or single cookies such as "cookie:session".
 	// If it is nil, they are Authorization and Cookie.
@@ -128,13 +129,13 @@ func (r KeyRule) checkExemption() error {
 }
 
 // callerOf returns the digest of the request's sender, or nothing if that is not known.
-func (r *keyRule) callerOf(request *http.Request) string {
+func (r *keyRule) callerOf(request *http.Request) (digest string, isUser bool) {
 	if r.User != nil {
 		if id := r.User(request); id != "" {
-			return keys.User(id)
+			return keys.User(id), true
 		}
 	}
-	return keys.Caller(request, r.Caller)
+	return keys.Caller(request, r.Caller), false
 }
 
 // callerSources names what identifies a caller, for an error.

@@ -181,7 +181,8 @@ func decodeStepResult(point wire.RecoveryPoint, into any) error {
 }
 
 // serve runs the handler under the lease, and ends the run whatever the handler does.
-func (r *KeyRun) serve(next http.Handler, w http.ResponseWriter, request *http.Request) {
+// It returns the status of the handler's response, or 0 if there is none.
+func (r *KeyRun) serve(next http.Handler, w http.ResponseWriter, request *http.Request) int {
 	// The work goes on without its client, but not beyond a deadline that the server has set.
 	detached := context.WithoutCancel(request.Context())
 	ctx, cancel := context.WithCancel(context.WithValue(detached, keyRunKey{}, r))
@@ -215,11 +216,12 @@ func (r *KeyRun) serve(next http.Handler, w http.ResponseWriter, request *http.R
 		// A handler gives up at its deadline by just returning, and outer middleware responds.
 		if end := r.chosenEnd(); end != KeyDone && end != KeyFailed {
 			_ = r.complete(detached, cmp.Or(end, KeyUnknown), nil)
-			return
+			return 0
 		}
 	}
 	recorder.WriteHeader(http.StatusOK)
 	r.respond(detached, recorder, r.endOf(request, recorder))
+	return recorder.status
 }
 
 func (r *KeyRun) endOf(request *http.Request, response *keyRecorder) KeyEnd {

@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"handfast/internal/backport"
@@ -54,7 +55,9 @@ func (c *Client) Idempotency(
 		return nil, err
 	}
 	lostBegins := make(chan struct{}, lostBeginsMax)
-	return &keyHandler{c, next, scope, checked, lostBegins}, nil
+	return &keyHandler{
+		client: c, next: next, scope: scope, rules: checked, lostBegins: lostBegins,
+	}, nil
 }
 
 type keyHandler struct {
@@ -64,7 +67,8 @@ type keyHandler struct {
 	// The last rule matches every request.
 	rules []*keyRule
 	// It has a value for each begin that is being followed up.
-	lostBegins chan struct{}
+	lostBegins    chan struct{}
+	noUserWarning sync.Once
 }
 
 func (h *keyHandler) ruleFor(method, path string) *keyRule {
@@ -101,7 +105,7 @@ func (h *keyHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *keyHandler) serveOnce(w http.ResponseWriter, r *http.Request, rule *keyRule, key string) {
-	caller := rule.callerOf(r)
+	caller, isUser := rule.callerOf(r)
 	if caller == "" && rule.CallerRequired {
 		sources := strings.Join(rule.callerSources(), ", ")
 		rule.refuse(w, "caller_missing", "The request has none of these: "+sources+".")
@@ -131,7 +135,11 @@ func (h *keyHandler) serveOnce(w http.ResponseWriter, r *http.Request, rule *key
 		rule.replay(w, begun.KeyReplay)
 	case err == nil:
 		run := newKeyRun(h.client, rule, key, begun.KeyRun)
-		run.serve(h.next, w, withBody(r, body))
+		// Only a success shows that the credentials were valid.
+		isSuccess := run.serve(h.next, w, withBody(r, body))/100 == 2
+		if isSuccess && rule.User != nil && !isUser && r.Header.Get("Authorization") != "" {
+			h.noUserWarning.Do(warnOfNoUser)
+		}
 	case response.Code() == "key_running" && rule.IfRunning == "accept":
 		path, _ := keys.Target(r)
 		writeAccepted(w, "/.handfast/keys/"+url.PathEscape(key)+"/"+r.Method+path)
@@ -150,6 +158,13 @@ func (h *keyHandler) serveOnce(w http.ResponseWriter, r *http.Request, rule *key
 		w.Header().Set(headerStored, "false")
 		h.next.ServeHTTP(w, withBody(r, body))
 	}
+}
+
+func warnOfNoUser() {
+	slog.Warn("handfast: User has returned no id for a successful request with an Authorization " +
+		"header. So the headers identify this caller, and a retry with a renewed token runs " +
+		"again. If Client.Idempotency runs before the authentication, User must authenticate " +
+		"the request itself")
 }
 
 // readBody reads to the end, so that a client that hangs up before has begun nothing.
@@ -263,7 +278,7 @@ func (h *keyHandler) poll(w http.ResponseWriter, r *http.Request, address []stri
 		return
 	}
 	look := wire.BeginKey{Fingerprint: keys.RouteFingerprint(method, path), Look: true}
-	look.Caller = rule.callerOf(r)
+	look.Caller, _ = rule.callerOf(r)
 	begun, response, err := h.begin(r.Context(), key, look, 0)
 	switch {
 	case err == nil:

@@ -5,6 +5,7 @@ package tests
 import (
 	"context"
 	"crypto/rand"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -43,7 +44,10 @@ func ginBank(pay, logIn gin.HandlerFunc) (http.Handler, error) {
 
 	handler, err := hf.Idempotency(router, scope,
 		handfast.KeyRule{Route: "POST /login", Exempt: true},
-		handfast.KeyRule{Route: "POST /accounts/{id}/payments", KeyRequired: true},
+		handfast.KeyRule{
+			Route: "POST /accounts/{id}/payments", KeyRequired: true,
+			User: userOf, CallerRequired: true, Caller: []string{},
+		},
 		handfast.KeyRule{User: userOf})
 
 	return handler, err
@@ -76,7 +80,8 @@ func TestGinPaysOnceForAUserWhoseTokenIsRenewed(t *testing.T) {
 	other := payAs(bank, "bob.1")
 	check(t, other.Code == 201 && strings.HasPrefix(other.Body.String(), "bob"), other)
 	// The header has the user's id, but is no valid token.
-	check(t, payAs(bank, "ann").Code == http.StatusUnauthorized)
+	refused := payAs(bank, "ann")
+	check(t, refused.Code == 400 && hasAll(refused.Body.String(), "caller_missing"), refused)
 }
 
 func TestAnExemptRouteIsPassedThrough(t *testing.T) {
@@ -107,6 +112,33 @@ func TestGinsOwnContextFindsTheRun(t *testing.T) {
 	check(t, payAs(bank, "ann.1").Code == 500 && payAs(bank, "ann.1").Code == 200)
 	check(t, payments == 2 && charges == 1, payments, charges)
 	check(t, postAs(bank, "/login").Code == 200)
+}
+
+func TestOneWarningIfARequestSucceedsWhoseUserWasNotFound(t *testing.T) {
+	lines := make(logLines, 1000)
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(lines)
+	newWarnings := func() (count int) {
+		for len(lines) > 0 {
+			count += strings.Count(<-lines, "User must authenticate")
+		}
+		return count
+	}
+	respond := func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") == "wrong" {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	}
+	postAs(behindKeys(respond, handfast.KeyRule{}), "/", "Authorization", "old")
+	userOf := func(r *http.Request) string { return r.Header.Get("User") }
+	handler := behindKeys(respond, handfast.KeyRule{User: userOf})
+	postAs(handler, "/")
+	postAs(handler, "/", "Authorization", "wrong")
+	postAs(handler, "/", "Authorization", "old", "User", "ann")
+	check(t, newWarnings() == 0)
+	postAs(handler, "/", "Authorization", "old")
+	postAs(handler, "/", "Authorization", "new")
+	check(t, newWarnings() == 1)
 }
 
 func TestWithoutAUserHeadersTellCallersApart(t *testing.T) {

@@ -94,6 +94,19 @@ def test_only_the_user_tells_callers_apart_if_there_is_one(kind, node):
     assert polled.content == first.content
 
 
+def test_one_warning_if_a_request_succeeds_whose_user_was_not_found(kind, node, caplog):
+    token = {"authorization": "token"}
+    Service(kind, node.url).send(headers=token)
+    Service(kind, node.url, work=lambda run: (401, []), user=user_in).send(headers=token)
+    service = Service(kind, node.url, user=user_in)
+    service.send()
+    service.send(headers={"user": "ann", **token})
+    assert "`user` must authenticate" not in caplog.text
+    service.send(key="a", headers=token)
+    service.send(key="b", headers=token)
+    assert caplog.text.count("`user` must authenticate") == 1
+
+
 def test_a_user_that_is_no_id_runs_nothing(node):
     service = Service("wsgi", node.url, user=lambda environ: object())
     with pytest.raises(TypeError, match="return the user's id"):

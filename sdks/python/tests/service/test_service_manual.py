@@ -17,6 +17,7 @@ def test_handlers_fences_keys_and_events(hf, postgres, capsys, monkeypatch):
     postgres.run("INSERT INTO account VALUES ('ann', 100)")
     engine = sqlalchemy.create_engine(postgres.sqlalchemy(), poolclass=sqlalchemy.NullPool)
     names = {"__name__": __name__, "hf": hf, "engine": engine, "signing_secret": "s" * 16}
+    names["token_secret"] = "t" * 16
     sections = dict(part.split("\n", 1) for part in PAGE.read_text().split("\n## "))
     for title in ("Handlers", "Fences", "Idempotency keys", "Events"):
         for code in re.findall(r"```python\n(.*?)```", sections[title], re.DOTALL):
@@ -25,6 +26,9 @@ def test_handlers_fences_keys_and_events(hf, postgres, capsys, monkeypatch):
 
     client = names["app"].test_client()
     assert names["api"].test_client().post("/payments").json["code"] == "key_missing"
+    token = names["tokens"].dumps("acme/1")
+    assert names["user"]({"HTTP_AUTHORIZATION": f"Bearer {token}"}) == "acme/1"
+    assert names["user"]({"HTTP_AUTHORIZATION": "Bearer acme/1"}) is names["user"]({}) is None
     assert client.post("/charges").json["code"] == "bad_signature"
     monkeypatch.setattr(Verifier, "verify", lambda *_: None)
     for path, kind, balance in [("/charges", "do", 126), ("/refunds", "undo", 131)]:

@@ -5,6 +5,7 @@ import type { Handfast } from "../client.js";
 import { messageOf, ProblemError } from "../errors.js";
 import { BadBody, type Incoming } from "../handlers/incoming.js";
 import { hasCode } from "../link/retry.js";
+import { warn } from "../log.js";
 import type * as wire from "../wire.js";
 import { callerOf, callerOfUser, fingerprint, ofRoute, splitPath } from "./fingerprint.js";
 import { refuse } from "./refusal.js";
@@ -19,6 +20,10 @@ const POLL = /^\/\.handfast\/keys\/([^/]+)\/([^/]+)(\/.*)$/;
 const BROKE_OFF = "An earlier run of this request broke off.";
 const NO_REQUEST = "It was never sent, it may be tried again, or its answer has expired.";
 const AWAY = "Their store does not answer. The request did not run.";
+const NO_USER =
+  "`user` has returned no id for a successful request with an Authorization header. So the " +
+  "headers identify this caller, and a retry with a renewed token runs again. If the idempotency " +
+  "middleware runs before the authentication, `user` must authenticate the request itself";
 
 /** The id of an authenticated user. `undefined`, `null` and an empty text mean that there is none. */
 type UserId = string | number | bigint | null | undefined;
@@ -32,6 +37,7 @@ export interface KeyOptions<R = object> {
   /**
    * Returns the id of the request's authenticated user. That id alone then tells callers apart, so a
    * retry with a renewed token gets the stored response. Without an id, the rule's `caller` applies.
+   * The id must be unique across tenants, as in `tenant/id`.
    */
   readonly user?: (request: R) => UserId | Promise<UserId>;
   /** Routes that pass untouched, such as `POST /login`. They are written like a rule's `route`. */
@@ -59,6 +65,7 @@ export class Keys<R extends object = object> {
   readonly #isExempt: (method: string, path: string) => boolean;
   readonly #store: Store;
   readonly #ruleOf: (method: string, path: string) => Rule;
+  #hasWarnedOfNoUser = false;
 
   constructor(hf: Handfast, options: KeyOptions<R>) {
     const { service, rules = [], user, exempt = [], onError, errorHandler } = options;
@@ -93,9 +100,10 @@ export class Keys<R extends object = object> {
     return rule.keyRequired ? Promise.resolve(refuse(rule, "key_missing", detail)) : undefined;
   }
 
-  async #callerOf(rule: Rule, { request, headers }: Incoming<R>): Promise<string | undefined> {
+  /** The caller that the option `user` names, if any. */
+  async #userOf({ request }: Incoming<R>): Promise<string | undefined> {
     const id = (await this.#user?.(request)) ?? "";
-    if (id === "") return callerOf(rule, headers);
+    if (id === "") return undefined;
     // As text, an object or NaN would make one caller of all users.
     if (typeof id !== "string" && typeof id !== "bigint" && !Number.isSafeInteger(id)) {
       throw new TypeError("`user` has returned no id: return a text, a whole number or undefined");
@@ -103,12 +111,20 @@ export class Keys<R extends object = object> {
     return callerOfUser(String(id));
   }
 
+  /** Only a success shows that the credentials were valid. */
+  #warnOfNoUser({ headers }: Incoming<R>, { ok }: Response): void {
+    if (!this.#user || this.#hasWarnedOfNoUser || !ok || !headers.has("authorization")) return;
+    this.#hasWarnedOfNoUser = true;
+    warn("HANDFAST_NO_USER", NO_USER);
+  }
+
   async #exchange(
     rule: Rule,
     incoming: Incoming<R>,
     work: () => Promise<Response>,
   ): Promise<Response> {
-    const asked = await read(rule, incoming, await this.#callerOf(rule, incoming));
+    const user = await this.#userOf(incoming);
+    const asked = await read(rule, incoming, user ?? callerOf(rule, incoming.headers));
     if (asked instanceof Response) return asked;
     let begun: wire.BegunKey;
     try {
@@ -135,6 +151,7 @@ export class Keys<R extends object = object> {
     runs.set(incoming.request, run);
     try {
       const response = await work();
+      if (user === undefined) this.#warnOfNoUser(incoming, response);
       const end = run.end ?? endOf(rule, incoming.path, response);
       if (end === "done" || end === "failed") return await relay(rule, run, end, response);
       await run.finish(end);
@@ -158,7 +175,7 @@ export class Keys<R extends object = object> {
     if (rule.ifRunning !== "accept" || !key) return refuse(rule, "no_such_key", NO_REQUEST);
     const look = {
       fingerprint: ofRoute(method, path),
-      caller: await this.#callerOf(rule, incoming),
+      caller: (await this.#userOf(incoming)) ?? callerOf(rule, incoming.headers),
       look: true,
     };
     try {

@@ -72,6 +72,22 @@ for (const [name, start] of Object.entries(FRAMEWORKS)) {
       assert.deepEqual([await withoutKey("/login?a"), await withoutKey("/pay")], [200, 400]);
     });
 
+    test("one warning if a request succeeds whose user was not found", async (t) => {
+      const { mock } = t.mock.method(process, "emitWarning", () => undefined);
+      const options = { service: `warns-${name}`, userOf };
+      await using failing = await start(options, () => Promise.reject(new Error("refused")));
+      await using server = await start(options, () => Promise.resolve(1));
+      t.mock.method(console, "error", () => undefined);
+      await post(failing.url, { authorization: "wrong" });
+      await post(server.url, {});
+      await post(server.url, { authorization: "old", "x-user": "ann" });
+      assert.equal(mock.callCount(), 0);
+      await post(server.url, { authorization: "old" });
+      await post(server.url, { authorization: "new" });
+      assert.equal(mock.callCount(), 1);
+      assert.match(String(mock.calls[0]?.arguments[0]), /`user` must authenticate/);
+    });
+
     test("only the same user finds a running request", async () => {
       const [began, ended] = [gate(), gate()];
       const rules = [{ ifRunning: "accept", waitMs: 0 }] as const;

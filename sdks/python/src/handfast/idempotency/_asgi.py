@@ -29,8 +29,9 @@ class AsgiMiddleware:
     `service` separates the keys of services that share a node. The first rule that applies counts.
 
     `user(scope)` returns the id of the authenticated user, which then alone tells callers apart,
-    or `None` to leave that to the rule's `caller`. It must not read the body. The routes in
-    `exempt`, such as `"POST /login"`, pass untouched.
+    or `None` to leave that to the rule's `caller`. The id must be unique across tenants, as in
+    `tenant/id`. The function must not read the body. The routes in `exempt`, such as
+    `"POST /login"`, pass untouched.
 
     With `handle_errors`, which the client's edition turns on, a `LockHeld` or `Busy` that the
     application does not handle gets 409 or 429, so that a retry under the same key can work.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import threading
 import time
 import uuid
 from collections.abc import Callable, Mapping, Sequence
@@ -41,6 +42,10 @@ def _refuse(rule: Rule, code: str) -> Response:
     return refusal(rule, code, _DETAILS[code])
 
 
+def _caller(rule: Rule, request: Request, id: str | None) -> str | None:
+    return caller(rule, request) if id is None else of_user(id)
+
+
 def too_long(rule: Rule) -> Response:
     detail = f"The body of a request with a key has at most {rule.request_bytes_max} bytes."
     return refusal(rule, "body_too_long", detail)
@@ -72,6 +77,8 @@ class Keys:
             raise ValueError('`exempt` is a list of routes: write `exempt=["POST /login"]`')
         self._user, self._exempt = user, [Rule(route=route) for route in exempt]
         self._lost: set[str] = set()
+        # The first warning takes it for good.
+        self._no_user_warning = threading.Lock()
         self.handles_errors = (
             link.defaults.handle_errors if handle_errors is None else handle_errors
         )
@@ -84,9 +91,14 @@ class Keys:
     def _path(self, key: str) -> str:
         return f"/v1/keys/{escape(self._service)}/{escape(key)}:begin"
 
-    async def _caller(self, rule: Rule, request: Request, environ_or_scope: Any) -> str | None:
-        id = await user_id(self._user, environ_or_scope)
-        return caller(rule, request) if id is None else of_user(id)
+    def _warn_of_no_user(self) -> None:
+        if self._no_user_warning.acquire(blocking=False):
+            log.warning(
+                "`user` has returned no id for a successful request with an Authorization header. "
+                "So the headers identify this caller, and a retry with a renewed token runs again. "
+                "If the idempotency middleware runs before the authentication, `user` must "
+                "authenticate the request itself"
+            )
 
     async def way(self, head: Request, environ_or_scope: Any) -> Rule | Response | None:
         """The rule under which a request runs once, or its response. `None` lets it pass."""
@@ -112,7 +124,8 @@ class Keys:
             key = idempotency_key(request.headers, rule.key_header.lower())
         except BadCall as bad:
             return refusal(rule, "key_invalid", str(bad))
-        who = await self._caller(rule, request, environ_or_scope)
+        id = await user_id(self._user, environ_or_scope)
+        who = _caller(rule, request, id)
         if who is None and rule.caller_required:
             detail = f"The request has none of these: {', '.join(rule.caller)}."
             return refusal(rule, "caller_missing", detail)
@@ -139,7 +152,11 @@ class Keys:
             return None if rule.run_without_store else _refuse(rule, "keys_away")
         if begun["state"] == "done":
             return replayed(rule, begun)
-        return Run(self._link, rule, request, key, begun)
+        run = Run(self._link, rule, request, key, begun)
+        if self._user and id is None and request.values("authorization"):
+            # Only a success shows that the credentials were valid.
+            run._on_success = self._warn_of_no_user
+        return run
 
     async def _ask(self, key: str, begin: Mapping[str, Any], wait: float = 0) -> Any:
         # The first request does not wait, so that a node that is away is noticed in time.
@@ -161,7 +178,7 @@ class Keys:
         # Nobody was given this address. It must not show answers to who only knows their keys.
         if rule.if_running != "accept":
             return _refuse(rule, "no_such_key")
-        who = await self._caller(rule, head, environ_or_scope)
+        who = _caller(rule, head, await user_id(self._user, environ_or_scope))
         look = present(fingerprint=of_route(method, path), caller=who, look=True)
         try:
             return replayed(rule, await self._ask(key, look))

@@ -84,6 +84,7 @@ class Run:
         self._renewal = Renewal(
             link, f"{self._path}:renew", self._owner, self._lease_ms, time.monotonic()
         )
+        self._on_success: Callable[[], None] | None = None
         self._unhandled_error: BaseException | None = None
         """The exception for which the application has had no handler."""
         self.attempt: int = grant["attempt"]
@@ -143,6 +144,8 @@ class Run:
         If the node is away, the caller gets the response all the same: it is true, and an error
         would make the caller send the request again.
         """
+        if self._on_success and 200 <= head.status < 300:
+            self._on_success()
         end = self.end or end_of(self._rule, self._request, head)
         if end in ("retry", "unknown"):
             await self._finish(end, None)

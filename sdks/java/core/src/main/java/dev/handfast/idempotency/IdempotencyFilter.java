@@ -11,11 +11,13 @@ import jakarta.servlet.ServletResponse;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
+import java.lang.System.Logger.Level;
 import java.security.Principal;
 import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * Runs each request with an {@code Idempotency-Key} once, and replays its response. The keys are at
@@ -23,12 +25,14 @@ import java.util.Set;
  */
 public final class IdempotencyFilter implements Filter {
   private static final String EXCHANGE = KeyedExchange.class.getName();
+  private static final String NO_USER = IdempotencyFilter.class.getName() + ".noUser";
   private static final Set<String> SAFE_METHODS =
       Set.of("GET", "HEAD", "OPTIONS", "TRACE", "CONNECT");
 
   private final Keys keys;
   private final boolean usesPrincipal;
   private final UserResolver users;
+  private final AtomicBoolean hasWarnedOfNoUser = new AtomicBoolean();
 
   /**
    * @param service separates the keys of services that share a node
@@ -131,12 +135,26 @@ public final class IdempotencyFilter implements Filter {
       chain.doFilter(buffered, response);
       return null;
     }
-    var exchange = new KeyedExchange(rule, run, new HeldResponse(response, rule.responseBytesMax));
+    // Only a success shows that the credentials were valid.
+    Runnable onSuccess = request.getAttribute(NO_USER) == null ? () -> {} : this::warnOfNoUser;
+    var held = new HeldResponse(response, rule.responseBytesMax);
+    var exchange = new KeyedExchange(rule, run, held, onSuccess);
     buffered.exchange = exchange;
     request.setAttribute(EXCHANGE, exchange);
     request.setAttribute(KeyRun.ATTRIBUTE, run);
     exchange.dispatch(buffered, exchange.response, chain);
     return null;
+  }
+
+  private void warnOfNoUser() {
+    if (hasWarnedOfNoUser.compareAndSet(false, true)) {
+      Keys.LOG.log(
+          Level.WARNING,
+          "the UserResolver has returned no id for a successful request with an Authorization"
+              + " header. So the headers identify this caller, and a retry with a renewed token"
+              + " runs again. If the IdempotencyFilter runs before the authentication, the"
+              + " UserResolver must authenticate the request itself");
+    }
   }
 
   private static Reply tooLong(KeyRule rule) {
@@ -161,7 +179,11 @@ public final class IdempotencyFilter implements Filter {
 
   private String userIdOf(HttpServletRequest request, String principal, KeyRule rule) {
     if (users != null) {
-      return users.userOf(request);
+      String id = users.userOf(request);
+      if ((id == null || id.isEmpty()) && request.getHeader("Authorization") != null) {
+        request.setAttribute(NO_USER, true);
+      }
+      return id;
     }
     return usesPrincipal && !rule.isCallerExplicit ? principal : null;
   }

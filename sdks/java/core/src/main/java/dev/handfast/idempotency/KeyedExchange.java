@@ -20,13 +20,15 @@ final class KeyedExchange implements AsyncListener {
   final HeldResponse response;
   private final KeyRule rule;
   private final KeyRun run;
+  private final Runnable onSuccess;
   private final AtomicBoolean hasEnded = new AtomicBoolean();
   private final AtomicInteger asyncStarts = new AtomicInteger();
 
-  KeyedExchange(KeyRule rule, KeyRun run, HeldResponse response) {
+  KeyedExchange(KeyRule rule, KeyRun run, HeldResponse response, Runnable onSuccess) {
     this.rule = rule;
     this.run = run;
     this.response = response;
+    this.onSuccess = onSuccess;
   }
 
   /** Runs the first dispatch, or one that continues an asynchronous request. */
@@ -50,6 +52,9 @@ final class KeyedExchange implements AsyncListener {
 
   private void complete() throws IOException {
     if (hasEnded.compareAndSet(false, true)) {
+      if (response.getStatus() / 100 == 2) {
+        onSuccess.run();
+      }
       KeyRun.Storage storage = run.complete(response.toReply());
       String detail =
           "The request has run, but its lease was over or its key was released. So its answer is"
