@@ -1,5 +1,6 @@
 package dev.handfast.spring;
 
+import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.BeanCreationException;
 import org.springframework.beans.factory.BeanCurrentlyInCreationException;
 import org.springframework.beans.factory.BeanFactory;
@@ -47,6 +48,11 @@ final class EarlyTestProperties implements InstantiationAwareBeanPostProcessor, 
     } catch (BeanCreationException e) {
       // A registrar that needs the client cannot choose its address, and runs at the usual time.
       if (e.contains(BeanCurrentlyInCreationException.class)) {
+        LogFactory.getLog(EarlyTestProperties.class)
+            .warn(
+                "A DynamicPropertyRegistrar needs one of Handfast's beans, so it and all later"
+                    + " registrars run too late to set `handfast.url` or another of Handfast's"
+                    + " properties. Set those with @HandfastTest or @DynamicPropertySource");
         return;
       }
       throw e;

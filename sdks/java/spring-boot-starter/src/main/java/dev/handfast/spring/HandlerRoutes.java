@@ -23,8 +23,7 @@ final class HandlerRoutes implements ServletContextInitializer {
   @Override
   public void onStartup(ServletContext servlets) {
     // Without a Service, all sagas run in workers. They and their beans must not be made this
-    // early,
-    // when Spring cannot inject an EntityManager yet.
+    // early, when Spring cannot inject an EntityManager yet.
     boolean hasService = beans.getBeanNamesForType(Service.class).length > 0;
     for (String name : beans.getBeanNamesForType(Handler.class)) {
       if ((hasService || !name.equals("handfastSagas"))

@@ -5,6 +5,7 @@ import dev.handfast.WithCommit;
 import dev.handfast.saga.Run;
 import dev.handfast.saga.Saga;
 import jakarta.persistence.EntityManager;
+import jakarta.persistence.PersistenceContext;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.transaction.annotation.Isolation;
@@ -15,7 +16,7 @@ class Office {
 
   @Autowired ObjectProvider<Saga<Booking>> booking; // not Saga<Booking>, which needs this bean
   @Autowired WithCommit withCommit;
-  @Autowired EntityManager entities;
+  @PersistenceContext EntityManager entities;
 
   @Transactional
   public Run book(String seat) {

@@ -13,9 +13,13 @@ import dev.handfast.spring.office.Office.Booking;
 import dev.handfast.test.HandfastNode;
 import jakarta.servlet.Filter;
 import jakarta.servlet.ServletException;
+import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.logging.Level;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.annotation.Qualifier;
@@ -28,7 +32,10 @@ import org.springframework.mock.web.MockHttpServletResponse;
 import org.springframework.test.context.DynamicPropertyRegistrar;
 
 /** A web server makes its filters, and so the client, before Spring runs a registrar. */
-@SpringBootTest(webEnvironment = SpringBootTest.WebEnvironment.RANDOM_PORT)
+@SpringBootTest(
+    webEnvironment = SpringBootTest.WebEnvironment.RANDOM_PORT,
+    // With a secret, the web server makes the sagas and their beans too.
+    properties = "handfast.signing-secret=0123456789abcdef0123456789abcdef")
 class WebServerTest extends OfficeTestBase {
   private static final AtomicInteger REGISTRATIONS = new AtomicInteger();
 
@@ -109,6 +116,32 @@ class WebServerTest extends OfficeTestBase {
 
     assertTrue(runs(filter, post("/login", "b", null, "old")));
     assertTrue(runs(filter, post("/login", "b", null, "old")));
+  }
+
+  @Test
+  void oneWarningIfARequestSucceedsWhoseUserWasNotFound() throws Exception {
+    var lines = new CopyOnWriteArrayList<String>();
+    Logger logger = Logger.getLogger("dev.handfast");
+    Level level = logger.getLevel();
+    logger.setLevel(Level.WARNING);
+    logger.setFilter(line -> line.getMessage().contains("UserResolver") && lines.add("warned"));
+    try {
+      var plain = new IdempotencyFilter(hf, "office", List.of());
+      Filter filter = plain.user(request -> (String) request.getAttribute("account"));
+      assertTrue(runs(plain, post("/pay", "g", null, "old")));
+      assertTrue(runs(filter, post("/pay", "g", "ann", "old")));
+      filter.doFilter(
+          post("/pay", "g", null, "wrong"),
+          new MockHttpServletResponse(),
+          (unused, response) -> ((HttpServletResponse) response).setStatus(401));
+      assertEquals(0, lines.size());
+      assertTrue(runs(filter, post("/pay", "h", null, "old")));
+      assertTrue(runs(filter, post("/pay", "h", null, "renewed")));
+      assertEquals(1, lines.size());
+    } finally {
+      logger.setFilter(null);
+      logger.setLevel(level);
+    }
   }
 
   private static boolean runsAgainWithNewToken(Filter filter, String key) throws Exception {
