@@ -72,12 +72,12 @@ pub(super) async fn subscribe(
         let topic = link.describe(topic).await?;
         check_may_read(&topic)?;
         start::commit(&link, &topic, group, begin).await?;
-        let client = client(&link, group, Joined(Arc::clone(&joined))).await;
+        let client = client(&link, group, RebalanceListener { seen: Arc::clone(&joined) }).await;
         let client = Arc::new(client.map_err(|error| failure(&error))?);
         client.subscribe([&topic.name]).await.map_err(|error| failure(&error))?;
         let positions = Positions::new(&topic.name, group);
         let (passed, looked) = (Arc::default(), Instant::now());
-        let share = Share {
+        let share = OwnPartitions {
             fetchers: Fetchers::start(&fetch_link, &topic, &[], &Offsets::new()),
             link: fetch_link,
             partitions: Vec::new(),
@@ -101,7 +101,7 @@ pub(super) async fn subscribe(
     Ok(Box::new(reader))
 }
 
-async fn client(link: &Link, group: &str, joined: Joined) -> krafka::Result<Client> {
+async fn client(link: &Link, group: &str, joined: RebalanceListener) -> krafka::Result<Client> {
     (link.kafka.consumer(group))
         .enable_auto_commit(false)
         .auto_offset_reset(AutoOffsetReset::Earliest)
@@ -135,25 +135,27 @@ struct Rebalances {
     has_changed: AtomicBool,
 }
 
-struct Joined(Arc<Rebalances>);
+struct RebalanceListener {
+    seen: Arc<Rebalances>,
+}
 
-impl ConsumerRebalanceListener for Joined {
+impl ConsumerRebalanceListener for RebalanceListener {
     async fn on_partitions_assigned<'a>(&'a self, _: &'a [TopicPartition]) {
-        self.0.has_changed.store(true, Ordering::SeqCst);
-        self.0.assigned.notify_one();
+        self.seen.has_changed.store(true, Ordering::SeqCst);
+        self.seen.assigned.notify_one();
     }
 
     async fn on_partitions_revoked<'a>(&'a self, _: &'a [TopicPartition]) {
-        self.0.has_changed.store(true, Ordering::SeqCst);
+        self.seen.has_changed.store(true, Ordering::SeqCst);
     }
 
     async fn on_partitions_lost<'a>(&'a self, _: &'a [TopicPartition]) {
-        self.0.has_changed.store(true, Ordering::SeqCst);
+        self.seen.has_changed.store(true, Ordering::SeqCst);
     }
 }
 
 /// The partitions that the group has given to a member.
-struct Share {
+struct OwnPartitions {
     /// Only for fetches.
     link: Arc<Link>,
     partitions: Vec<i32>,
@@ -162,7 +164,7 @@ struct Share {
     fetchers: Fetchers,
 }
 
-impl Share {
+impl OwnPartitions {
     fn fetch_anew(&mut self, topic: &TopicDescription) {
         self.fetchers = Fetchers::start(&self.link, topic, &self.partitions, &self.next);
     }
@@ -176,7 +178,7 @@ struct Member {
     rebalances: Arc<Rebalances>,
     /// As it was at the last look.
     topic: TopicDescription,
-    share: Share,
+    share: OwnPartitions,
     positions: Positions,
     /// For the meter.
     passed: Arc<Mutex<Offsets>>,

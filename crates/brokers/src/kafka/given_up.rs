@@ -30,13 +30,13 @@ type InTopic = (String, String);
 /// The given-up tries of one adapter.
 #[derive(Clone)]
 pub(super) struct GivenUp {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<OpenTries>>,
     /// The most time of one request.
     timeout: Duration,
 }
 
 #[derive(Default)]
-struct State {
+struct OpenTries {
     /// How many tries may still be stored, by id and by key.
     open_ids: HashMap<InTopic, usize>,
     open_keys: HashMap<InTopic, usize>,
@@ -45,12 +45,12 @@ struct State {
 }
 
 /// What the order needs to know of a message.
-struct Names {
+struct IdAndKey {
     id: Option<InTopic>,
     key: Option<InTopic>,
 }
 
-impl Names {
+impl IdAndKey {
     fn of(message: &Outgoing) -> Self {
         let in_topic = |name: &String| (message.to.clone(), name.clone());
         let id = Some(&message.id).filter(|id| !id.is_empty());
@@ -58,8 +58,8 @@ impl Names {
     }
 }
 
-impl State {
-    fn open(&mut self, Names { id, key }: &Names) {
+impl OpenTries {
+    fn open(&mut self, IdAndKey { id, key }: &IdAndKey) {
         for (counts, name) in [(&mut self.open_ids, id), (&mut self.open_keys, key)] {
             if let Some(name) = name {
                 *counts.entry(name.clone()).or_default() += 1;
@@ -67,7 +67,7 @@ impl State {
         }
     }
 
-    fn end(&mut self, Names { id, key }: Names, is_stored: bool) {
+    fn end(&mut self, IdAndKey { id, key }: IdAndKey, is_stored: bool) {
         count_down(&mut self.open_ids, id.as_ref());
         count_down(&mut self.open_keys, key.as_ref());
         self.stored.extend(id.filter(|_| is_stored).map(|id| (id, Instant::now())));
@@ -101,10 +101,10 @@ impl GivenUp {
     async fn follow(
         self,
         link: Arc<Link>,
-        tries: Vec<(Names, DeliveryHandle)>,
+        tries: Vec<(IdAndKey, DeliveryHandle)>,
         mut is_closed: watch::Receiver<bool>,
     ) {
-        let answer = |(names, delivery): (Names, DeliveryHandle)| async move {
+        let answer = |(names, delivery): (IdAndKey, DeliveryHandle)| async move {
             (names, delivery.await.is_ok())
         };
         let mut answers: FuturesUnordered<_> = tries.into_iter().map(answer).collect();
@@ -159,11 +159,11 @@ pub(super) enum EarlierTry {
 
 impl<'a> Tries<'a> {
     pub fn earlier(&self, message: &Outgoing) -> EarlierTry {
-        let State { open_ids, open_keys, stored } = &mut *self.given_up.state.lock();
+        let OpenTries { open_ids, open_keys, stored } = &mut *self.given_up.state.lock();
         if open_ids.is_empty() && open_keys.is_empty() && stored.is_empty() {
             return EarlierTry::None;
         }
-        let Names { id, key } = Names::of(message);
+        let IdAndKey { id, key } = IdAndKey::of(message);
         if id.as_ref().and_then(|id| stored.remove(id)).is_some() {
             EarlierTry::Stored
         } else if id.is_some_and(|id| open_ids.contains_key(&id))
@@ -197,7 +197,7 @@ impl<'a> Tries<'a> {
 
 impl Drop for Tries<'_> {
     fn drop(&mut self) {
-        let named = |(message, delivery)| (Names::of(message), delivery);
+        let named = |(message, delivery)| (IdAndKey::of(message), delivery);
         let tries: Vec<_> = self.sent.drain(..).flatten().map(named).collect();
         let Some(runtime) = Handle::try_current().ok().filter(|_| !tries.is_empty()) else {
             return;

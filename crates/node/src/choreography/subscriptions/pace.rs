@@ -53,7 +53,7 @@ pub(super) enum TrialResult {
 }
 
 /// What is to be done with a message.
-pub(super) enum Turn {
+pub(super) enum NextAction {
     Send,
     /// A trial has published it.
     Published {
@@ -105,23 +105,23 @@ impl Paces {
         &mut self,
         message: &Outgoing,
         start_trial: impl FnOnce() -> oneshot::Receiver<TrialResult>,
-    ) -> Turn {
-        let Some(pace) = self.0.get_mut(&message.to) else { return Turn::Send };
+    ) -> NextAction {
+        let Some(pace) = self.0.get_mut(&message.to) else { return NextAction::Send };
         pace.take_result_of_trial();
         if let Some((_, is_routed)) = pace.published.take_if(|(id, _)| *id == message.id) {
-            return Turn::Published { is_routed };
+            return NextAction::Published { is_routed };
         }
         if let Some(why) = &pace.why {
             if pace.trial.is_none() && pace.not_before <= Instant::now() {
                 pace.trial = Some((message.id.clone(), start_trial()));
             }
-            return Turn::Wait(why.clone());
+            return NextAction::Wait(why.clone());
         }
         if pace.sent == pace.window {
-            return Turn::Next;
+            return NextAction::Next;
         }
         pace.sent += 1;
-        Turn::Send
+        NextAction::Send
     }
 
     pub fn failed(&mut self, to: &str, why: &str) {

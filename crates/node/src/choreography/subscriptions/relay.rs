@@ -24,7 +24,7 @@ use serde::Serialize;
 
 use super::{
     message::Message,
-    pace::{self, Paces, Turn},
+    pace::{self, NextAction, Paces},
     subscriber::{NotHandled, Subscriber},
 };
 
@@ -208,15 +208,17 @@ impl Relay<'_> {
             let (subscriber, broker) = (self.subscriber, &self.broker);
             let trial = || subscriber.aside(pace::trial(Arc::clone(broker), message.clone()));
             let why = match self.paces.admit(message, trial) {
-                Turn::Send => return true,
-                Turn::Published { is_routed } if self.count(&message.to, is_routed).is_ok() => {
+                NextAction::Send => return true,
+                NextAction::Published { is_routed }
+                    if self.count(&message.to, is_routed).is_ok() =>
+                {
                     batch.done.push(*position);
                     return false;
                 }
                 // It has reached no queue, and the usual way judges that.
-                Turn::Published { .. } => return true,
-                Turn::Next => None,
-                Turn::Wait(why) => Some(why),
+                NextAction::Published { .. } => return true,
+                NextAction::Next => None,
+                NextAction::Wait(why) => Some(why),
             };
             batch.put_off(key, why);
             held_back.insert(key.clone());
