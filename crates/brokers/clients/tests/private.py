@@ -22,6 +22,11 @@ class Servers:
         wish.touch()
         until(lambda: not wish.exists())
 
+    def write_rabbitmq_queues(self, number=0):
+        """RabbitMQ writes its list of queues late, and a kill before that loses them."""
+        sync = ["sh", "ctl", "eval", "[dets:sync(Table) || Table <- dets:all()]."]
+        subprocess.run(sync, cwd=self.directories[number], check=True)
+
     @contextmanager
     def killed(self, *numbers):
         for number in numbers:

@@ -1,7 +1,6 @@
 """A broker and the node are killed under load. Each test starts a broker of its own."""
 
 import json
-import subprocess
 import threading
 from itertools import count
 
@@ -34,12 +33,10 @@ def test_every_acknowledged_message_is_handled_once(node, client):
         node.events("s", max(stored, len(acknowledged)) + 100)
 
     with private("--brokers", client.__name__.lower()) as servers:
-        url, [directory] = servers.url, servers.directories
+        url = servers.url
         name = client(url).create()
         if client is RabbitMQ:
-            # It writes its list of queues late, and a kill before that loses them.
-            sync = ["sh", "ctl", "eval", "[dets:sync(Table) || Table <- dets:all()]."]
-            subprocess.run(sync, cwd=directory, check=True)
+            servers.write_rabbitmq_queues()
         node.start(url, copy={"from": name, "append": "s"})
         producer = threading.Thread(target=produce, daemon=True)
         producer.start()

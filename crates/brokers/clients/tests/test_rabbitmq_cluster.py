@@ -44,6 +44,7 @@ def test_only_the_streams_that_need_a_dead_queue_wait(node, cluster, bus, argume
     assert bus.read_all(down) == [b"0"]
     # More events than a group reads ahead.
     many = 6000
+    cluster.write_rabbitmq_queues(2)
     with cluster.killed(2):
         node.append(*({"stream": "a", "type": it, "data": n} for n, it in [(1, down), (2, up)]))
         for first in range(3, many + 3, 1000):
