@@ -242,6 +242,25 @@ fn an_existing_table_needs_no_right_to_create() {
     });
 }
 
+#[test]
+fn the_first_schema_of_a_search_path_gets_its_own_tables() {
+    let Some((shared, hf)) = beds::sqlx_postgres("shared").zip(node()) else { return };
+    let bed = beds::sqlx_postgres("tenant").unwrap();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let pool = Pool::<sqlx::Postgres>::connect(&shared.url).await.unwrap();
+        let first = World { hf: hf.clone(), bed: shared, pool, tag: name() };
+        first.append(0..5).await;
+        first.projector::<1>(None).catch_up().await.unwrap();
+        let path = format!("{},{}", bed.name(), first.bed.name());
+        let options = first.pool.connect_options().as_ref().clone();
+        let pool = Pool::connect_lazy_with(options.options([("search_path", path)]));
+        let second = World::<sqlx::Postgres> { hf, bed, pool, tag: first.tag.clone() };
+        second.projector::<1>(None).catch_up().await.unwrap();
+        second.shows(5, 1);
+        first.shows(5, 1);
+    });
+}
+
 /// Users run it in a task.
 #[allow(dead_code, reason = "it only has to compile")]
 fn futures_can_be_spawned(projector: Projector<Seen<sqlx::Postgres, 1>>) {

@@ -22,6 +22,11 @@ pub trait Dialect: sqlx::Database {
     /// Whether the lock of the statement `alone` ends only with the connection.
     const LOCKS_SESSION: bool = false;
 
+    /// Returns a row if the table of positions exists, and else none or an error. Creating the
+    /// table needs more rights, even if it exists.
+    const FIND_TABLE: &'static str = "SELECT 'found' FROM (SELECT 1) AS one \
+        LEFT JOIN handfast_projection ON 1 = 0";
+
     /// Runs statements that have no values from outside.
     fn run(db: &mut Self::Connection, sql: String) -> BoxFuture<'_, sqlx::Result<Rows>>;
 }
@@ -44,6 +49,11 @@ macro_rules! run {
 #[cfg(feature = "projection-postgres")]
 impl Dialect for sqlx::Postgres {
     const FILE: &'static str = include_str!("postgres.sql");
+    // A table of a later schema in the search path counts only if the first cannot get its own.
+    const FIND_TABLE: &'static str = "SELECT 'found' FROM pg_class c \
+        JOIN pg_namespace n ON n.oid = c.relnamespace \
+        WHERE c.oid = to_regclass('handfast_projection') \
+        AND (n.nspname = current_schema() OR NOT has_schema_privilege(current_schema(), 'CREATE'))";
 
     run!();
 }

@@ -12,9 +12,6 @@ use crate::sql_file::part;
 /// With its version, the name of a table must fit into PostgreSQL's 63 bytes.
 const NAME_BYTES_MAX: usize = 48;
 
-/// Succeeds if the table exists. Creating it needs more rights, even if it does.
-const PROBE_TABLE: &str = "SELECT 1 FROM handfast_projection WHERE 1 = 0";
-
 /// A version of a projection.
 #[derive(Clone, Debug)]
 pub(super) struct Row {
@@ -85,7 +82,8 @@ pub(super) async fn open<P: Projection>(
     }
     let mut db = pool.acquire().await?;
     // In PostgreSQL, its failure would abort the transaction.
-    let has_table = P::Database::run(&mut db, PROBE_TABLE.into()).await.is_ok();
+    let found = P::Database::run(&mut db, P::Database::FIND_TABLE.into()).await;
+    let has_table = found.is_ok_and(|rows| !rows.is_empty());
     let mut tx = alone(&mut db).await?;
     if !has_table {
         run::<P>(&mut tx, "schema", &[]).await?;
