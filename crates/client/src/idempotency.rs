@@ -44,7 +44,7 @@ mod work;
 
 use std::{
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, Once},
     task::{Context, Poll},
 };
 
@@ -93,6 +93,8 @@ pub struct Idempotency<S> {
     /// Rules of which only the routes count.
     exempt: Vec<Arc<Checked>>,
     user: Option<UserOf>,
+    /// Warns of the first request for which `user` has no id.
+    missing_user: Arc<Once>,
 }
 
 crate::debug::by_name!([S] Idempotency<S>);
@@ -107,6 +109,7 @@ impl<S: Store> Idempotency<S> {
             default: Arc::new(default),
             exempt: Vec::new(),
             user: None,
+            missing_user: Arc::new(Once::new()),
         }
     }
 
@@ -124,7 +127,8 @@ impl<S: Store> Idempotency<S> {
 
     /// Tells callers apart by the id of the authenticated user, so that a retry with a renewed
     /// token or another cookie gets the stored response. If `user` returns `None` or an empty id,
-    /// the rule's [`caller`](Rule::caller) applies.
+    /// the rule's [`caller`](Rule::caller) applies. Otherwise no header counts, so the id must be
+    /// unique across tenants, as in `tenant/id`.
     ///
     /// The layer that authenticates must run first, so add it to the router after this one.
     #[must_use]
@@ -211,6 +215,14 @@ impl<S> Idempotency<S> {
 
     fn caller_of(&self, rule: &Checked, head: &Parts) -> Option<String> {
         let user = self.user.as_ref().and_then(|user| user(head)).filter(|id| !id.is_empty());
+        if self.user.is_some() && user.is_none() && head.headers.contains_key("authorization") {
+            self.missing_user.call_once(|| {
+                tracing::warn!(
+                    "`user` has returned no id for a request with `Authorization`, so its headers \
+                     identify the caller: let the layer that authenticates run first"
+                );
+            });
+        }
         user.map(|id| of_user(&id)).or_else(|| caller(rule, &head.headers))
     }
 

@@ -24,7 +24,7 @@ async fn group_with(hf: &Handfast, name: &str, numbers: &[u8]) -> Group {
     let settings = json!({ "prefix": name, "retry": { "attempts": 1 } });
     let group = hf.group(name);
     group.create(&serde_json::from_value(settings).unwrap()).await.unwrap();
-    let event = |number| NewEvent::new(&format!("{name}-{number}"), "Counted", number).unwrap();
+    let event = |number| NewEvent::new(format!("{name}-{number}"), "Counted", number).unwrap();
     let events = numbers.iter().map(event).collect();
     hf.append_events(&mut AppendEvents { events, ..AppendEvents::default() }).await.unwrap();
     group
