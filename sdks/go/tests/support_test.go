@@ -90,7 +90,11 @@ func createDatabase(resource, variable string) *server {
 	}
 	admin := open()
 	must(admin.Exec("CREATE DATABASE " + name))
-	s.drop = func() { must(admin.Exec("DROP DATABASE " + name + force)) }
+	s.drop = func() {
+		must(admin.Exec("DROP DATABASE " + name + force))
+		// expectNoGoroutines counts the pools that are open.
+		_, _ = s.pool.Close(), admin.Close()
+	}
 	address.Path = "/" + name
 	s.pool = open()
 	s.Database = handfast.SQL(s.pool)
