@@ -243,7 +243,7 @@ fn an_existing_table_needs_no_right_to_create() {
 }
 
 #[test]
-fn the_first_schema_of_a_search_path_gets_its_own_tables() {
+fn the_first_schema_of_a_search_path_gets_its_own_positions() {
     let Some((shared, hf)) = beds::sqlx_postgres("shared").zip(node()) else { return };
     let bed = beds::sqlx_postgres("tenant").unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
@@ -255,8 +255,9 @@ fn the_first_schema_of_a_search_path_gets_its_own_tables() {
         let options = first.pool.connect_options().as_ref().clone();
         let pool = Pool::connect_lazy_with(options.options([("search_path", path)]));
         let second = World::<sqlx::Postgres> { hf, bed, pool, tag: first.tag.clone() };
-        second.projector::<1>(None).catch_up().await.unwrap();
-        second.shows(5, 1);
+        // With the shared table of positions, this version would replace the shared one.
+        second.projector::<2>(None).catch_up().await.unwrap();
+        second.shows(5, 2);
         first.shows(5, 1);
     });
 }
