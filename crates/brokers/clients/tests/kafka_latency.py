@@ -24,7 +24,8 @@ def waits_ms(bus, node, replicas):
         consumer = Consumer({**bus.settings, "group.id": "peer", "enable.auto.commit": False})
         consumer.assign([TopicPartition(topic, at, OFFSET_BEGINNING) for at in range(3)])
         while len(received) < WARM_UP + MESSAGES:
-            received[int(consumer.poll(PATIENCE_SECONDS).value())] = time.time() * 1000
+            message = consumer.poll(PATIENCE_SECONDS)
+            received[int(message.value())] = time.time() * 1000
         consumer.close()
 
     peer = threading.Thread(target=consume)
