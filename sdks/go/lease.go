@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"handfast/internal/transport"
@@ -54,9 +55,10 @@ type leaseRequest struct {
 // sessionLease has the gids and statements with which blocks begin without a request.
 type sessionLease struct {
 	wire.SessionLease
-	arrived   time.Time
-	templates map[string]*sessionTemplate
-	isDropped atomic.Bool
+	arrived       time.Time
+	arrivedByWall time.Time
+	templates     map[string]*sessionTemplate
+	isDropped     atomic.Bool
 	// The mutex of the sessionLeases guards it.
 	next int
 }
@@ -64,6 +66,7 @@ type sessionLease struct {
 // readLease returns nil unless the response has a lease.
 func readLease(response transport.Response) *sessionLease {
 	lease := &sessionLease{arrived: time.Now(), templates: map[string]*sessionTemplate{}}
+	lease.arrivedByWall = wallTime()
 	if !response.IsSuccess() || wire.Decode(response.Body, &lease.SessionLease) != nil ||
 		len(lease.Sessions) == 0 {
 		return nil
@@ -75,12 +78,21 @@ func readLease(response transport.Response) *sessionLease {
 	return lease
 }
 
+// wallTime is the system's time of day. Unlike time.Now, it also passes inside testing/synctest.
+func wallTime() time.Time {
+	var now syscall.Timeval
+	if syscall.Gettimeofday(&now) != nil {
+		return time.Now().Round(0)
+	}
+	return time.Unix(0, now.Nano())
+}
+
 // isUsable asks the wall clock too, because the other one stands still while the machine sleeps.
 func (l *sessionLease) isUsable(now time.Time) bool {
 	if l == nil || l.next > l.LastNumber || l.isDropped.Load() {
 		return false
 	}
-	age := max(now.Sub(l.arrived), now.Round(0).Sub(l.arrived).Abs())
+	age := max(now.Sub(l.arrived).Abs(), wallTime().Sub(l.arrivedByWall).Abs())
 	return age < time.Duration(l.Usable)*time.Millisecond
 }
 

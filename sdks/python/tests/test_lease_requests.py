@@ -2,11 +2,13 @@
 
 import asyncio
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from handfast import AsyncHandfast, Handfast, Unreachable
+from handfast._link.session_leases import Lease
 
 pytestmark = pytest.mark.anyio
 
@@ -80,3 +82,26 @@ async def test_no_block_runs_or_opens_if_its_lease_gets_no_response(recorder):
     assert [type(error) for error in errors] == [Unreachable] * 3
     assert await asyncio.to_thread(node.asked.wait, 60)
     assert recorder.paths() == [LEASES]
+
+
+def freeze_clocks(monkeypatch):
+    """As freezegun does, whose monotonic clock shows the frozen time of day."""
+    now = time.time()
+    monkeypatch.setattr(time, "time", lambda: now)
+    monkeypatch.setattr(time, "monotonic", lambda: now)
+
+
+def test_a_lease_runs_out_although_a_test_has_frozen_the_clocks(monkeypatch):
+    give_up_at = time.perf_counter() + 10
+    with monkeypatch.context() as frozen:
+        freeze_clocks(frozen)
+        lease = Lease({**LEASE, "usable_ms": 1, "last_number": 10**12})
+        while lease.next():
+            assert time.perf_counter() < give_up_at
+
+
+def test_a_lease_from_under_frozen_clocks_gives_true_deadlines_afterwards(monkeypatch):
+    with monkeypatch.context() as frozen:
+        freeze_clocks(frozen)
+        lease = Lease(LEASE)
+    assert 0 <= lease.next().deadline - LEASE["deadline_ms"] < LEASE["usable_ms"]

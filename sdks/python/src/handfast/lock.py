@@ -9,12 +9,12 @@ import os
 import socket
 import sys
 import threading
-import time
 import uuid
 from collections.abc import Callable
 from typing import Any
 
 from ._io import Backoff, block, block_until_cancelled
+from ._link.lease_clock import now as _now
 from ._link.node_calls import Link, escape, wait_millis
 from .cancellation import Cancelled
 from .errors import Busy, HandfastError, LockHeld, LockLost, ProblemError, Unknown, Unreachable
@@ -28,16 +28,6 @@ _WAIT_MAX = 25.0
 # Timers stand still while the machine is suspended, so the clock is read at least this often.
 _SLEEP_MAX = 1.0
 _ENDS = {"lost": "it was not renewed in time", "taken_away": "an operator took it away"}
-
-
-def _now() -> float:
-    """A time that also passes while the machine is suspended, as leases do."""
-    if sys.platform == "linux":
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
-    elif sys.platform == "darwin":
-        return time.clock_gettime(time.CLOCK_MONOTONIC)
-    else:
-        return time.monotonic()
 
 
 def _surely(ms: int) -> float:

@@ -13,6 +13,9 @@ const LEASES = "/v1/session-leases";
 const KEYS = ["number", "deadline", "first", "index", "second"] as const;
 const PLACEHOLDER = new RegExp(String.raw`\{\{(${KEYS.join("|")})\}\}`);
 
+/** Fake timers replace `performance.now` and `process.hrtime`, but the node keeps real time. */
+const realTimeMs = (): number => process.uptime() * 1000;
+
 /** The value of each placeholder. */
 export type Values = Record<(typeof KEYS)[number], string>;
 
@@ -83,7 +86,7 @@ export class SessionLease {
   /** The resources that it lacks only because of a passing fault. */
   readonly unavailable: readonly string[];
   readonly reports: Reports;
-  readonly #arrival = performance.now();
+  readonly #arrival = realTimeMs();
   /** The monotonic clock stands still while the machine sleeps. */
   readonly #wallArrival = Date.now();
   readonly #given: wire.SessionLease;
@@ -104,12 +107,12 @@ export class SessionLease {
   get isUsable(): boolean {
     const { usable_ms, last_number } = this.#given;
     const wallAgeMs = Math.abs(Date.now() - this.#wallArrival);
-    const ageMs = Math.max(performance.now() - this.#arrival, wallAgeMs);
+    const ageMs = Math.max(realTimeMs() - this.#arrival, wallAgeMs);
     return !this.#isDropped && ageMs < usable_ms && this.#next <= last_number;
   }
 
   next(): LeasedName {
-    const deadline = Math.floor(performance.now() - this.#arrival) + this.#given.deadline_ms;
+    const deadline = Math.floor(realTimeMs() - this.#arrival) + this.#given.deadline_ms;
     return { lease: this, number: this.#next++, deadline };
   }
 
@@ -182,7 +185,7 @@ export class SessionLeases {
   }
 
   get #isRefused(): boolean {
-    return performance.now() < this.#refusedUntil;
+    return realTimeMs() < this.#refusedUntil;
   }
 
   /** The asker gets the first name whatever the clocks say, so that it never asks twice. */
@@ -200,7 +203,7 @@ export class SessionLeases {
     slot.lease = status < 300 ? readLease(transport, json) : undefined;
     if (slot.lease) return slot.lease.next();
     this.#usesLeases = false;
-    this.#refusedUntil = performance.now() + REFUSAL_MS;
+    this.#refusedUntil = realTimeMs() + REFUSAL_MS;
     return undefined;
   }
 

@@ -16,6 +16,7 @@ from .. import wire
 from .._db.quick_begin import LeasedSession, QuickBegin
 from .._io import AsyncIo, ReceivedResponse
 from ..errors import HandfastError, Unknown
+from . import lease_clock
 from .decision_reports import Reports
 from .node_calls import Call, Link
 
@@ -75,7 +76,7 @@ class Lease:
     """The answer of the node, from the moment of its arrival."""
 
     def __init__(self, answer: wire.SessionLease) -> None:
-        self._arrived, self._arrived_by_wall = time.monotonic(), time.time()
+        self._arrived, self._arrived_by_wall = lease_clock.now(), time.time()
         self.gid_prefix: str = answer["gid_prefix"]
         self.secret: str = answer["secret"]
         self.deadline_ms: int = answer["deadline_ms"]
@@ -90,8 +91,8 @@ class Lease:
         return LeasedGid(self, self._first_number, self.deadline_ms)
 
     def next(self) -> LeasedGid | None:
-        age = time.monotonic() - self._arrived
-        # The monotonic clock stands still while the machine is suspended.
+        age = lease_clock.now() - self._arrived
+        # Only the time of day shows that a virtual machine was paused.
         if age >= self._usable or abs(time.time() - self._arrived_by_wall) >= self._usable:
             return None
         number = next(self._numbers, None)
@@ -125,7 +126,7 @@ class ProcessLeases:
 
     @property
     def is_refused(self) -> bool:
-        return time.monotonic() < self._refused_until
+        return lease_clock.now() < self._refused_until
 
     async def close(self) -> None:
         await self.reports.send_last(self._link)
@@ -172,7 +173,7 @@ class ProcessLeases:
             lease = Lease(self._link.parsed(call))
         with self._lock:
             if lease is None:
-                self._refused_until = time.monotonic() + _REFUSAL_KEPT
+                self._refused_until = lease_clock.now() + _REFUSAL_KEPT
                 self.uses_leases = False
                 return None
             self._leases.pop(lease.deadline_ms, None)
