@@ -160,6 +160,16 @@ async fn outbox(
     Ok(())
 }
 
+/// The guide's page on the outbox table quotes this.
+async fn message_with_commit(hf: Handfast, pool: PgPool) -> Result<(), BoxError> {
+    let mut db = pool.begin().await?;
+    query("INSERT INTO orders VALUES (4)").execute(&mut *db).await?;
+    let placed = Message::new("OrderPlaced", json!({ "order": 4 }));
+    hf.with_commit(&mut db).message("mailer", placed).order_key("ann").await?;
+    db.commit().await?;
+    Ok(())
+}
+
 async fn transaction() -> Result<(), BoxError> {
     let hf = Handfast::builder("http://127.0.0.1:7400").edition(2027).build()?;
     let outcome = hf

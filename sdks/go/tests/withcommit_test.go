@@ -157,6 +157,25 @@ func TestDeliveriesAreReadBackAsTheyWereWritten(t *testing.T) {
 	}
 }
 
+func placeOrder(ctx context.Context, hf *handfast.Client, db *sql.Tx) error {
+	if _, err := db.ExecContext(ctx, "INSERT INTO orders VALUES (4)"); err != nil {
+		return err
+	}
+	placed := handfast.Message{Type: "OrderPlaced", Data: map[string]int{"order": 4}}
+	return hf.WithCommit(db).Deliver(ctx, handfast.OutboxDelivery{
+		Resource: "mailer", Message: placed, OrderKey: "ann",
+	})
+}
+
+func TestTheGuidesMessageIsWrittenWithItsOrder(t *testing.T) {
+	tx := postgres.begin(t)
+	must(tx.Exec("CREATE TEMPORARY TABLE orders (id int PRIMARY KEY)"))
+	must(0, placeOrder(t.Context(), offline(t), tx))
+	requests := outboxOf(t, tx)
+	found := requests[len(requests)-1].Deliver
+	check(t, found.Message.Type == "OrderPlaced" && found.OrderKey == "ann", found)
+}
+
 type positive int
 
 func (p positive) Validate() error {

@@ -1,11 +1,14 @@
-"""The guide quotes these tests, in its pages on testing and on versions."""
+"""The guide and the README quote these tests."""
 
 from dataclasses import dataclass
 
 import pytest
+import sqlalchemy
 from recorder import ended
+from sqlalchemy import text
+from sqlalchemy.orm import sessionmaker
 
-from handfast import BadRequest, Saga, Template
+from handfast import BadRequest, Saga, Template, outbox_table
 
 
 @pytest.fixture
@@ -151,3 +154,24 @@ def test_an_old_parent_keeps_starting_the_old_child(hf):
         "order@1",
         "order@2",
     ]
+
+
+def test_a_start_and_a_message_with_a_commit(hf, postgres):
+    postgres.run("CREATE TABLE orders (id int PRIMARY KEY)")
+    engine = sqlalchemy.create_engine(postgres.sqlalchemy(), poolclass=sqlalchemy.NullPool)
+    sessions = sessionmaker(engine)
+    with engine.begin() as connection:
+        outbox_table.install(connection)
+    purchase, order = declare_order(1, Order), Order("A1")
+
+    with sessions.begin() as db:
+        db.execute(text("INSERT INTO orders VALUES (7)"))
+        hf.with_commit(db).start_saga(purchase, order, "order-7")
+
+    with sessions.begin() as db:
+        db.execute(text("INSERT INTO orders VALUES (4)"))
+        hf.with_commit(db).deliver("mailer", "OrderPlaced", {"order": 4}, order_key="ann")
+
+    with sessions.begin() as db:
+        start, message = outbox_table.read(db)
+    assert (start.gid, message.resource, message.order_key) == ("order-7", "mailer", "ann")

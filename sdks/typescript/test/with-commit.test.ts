@@ -40,6 +40,19 @@ describe("withCommit", needsPostgres, () => {
       return readOutbox(connection);
     });
 
+  test("the guide's message is written with its order", async () => {
+    const [hf, pool] = [offline, db.pool];
+    await pool.query("DELETE FROM handfast_outbox; CREATE TABLE orders (id int PRIMARY KEY)");
+    await localTransaction(pool, async (db) => {
+      await db.query("INSERT INTO orders VALUES (4)");
+      const message = { type: "OrderPlaced", data: { order: 4 } };
+      await hf.withCommit(db).deliver("mailer", { message, order_key: "ann" });
+    });
+    assert.deepEqual(await localTransaction(pool, readOutbox), [
+      { deliver: "mailer", message: { type: "OrderPlaced", data: { order: 4 } }, order_key: "ann" },
+    ]);
+  });
+
   test("each method writes its request, with braces and digits as they are", async () => {
     const served = steps({ pool: db.pool, secret: false }).saga("served", {
       version: 1,

@@ -100,6 +100,20 @@ public class WithCommitTest {
     }
   }
 
+  @Test
+  void theGuidesMessageIsWrittenWithItsOrder() throws SQLException {
+    try (Connection db = begin(databases().get(0))) {
+      db.createStatement().execute("CREATE TEMPORARY TABLE orders (id int) ON COMMIT DROP");
+
+      db.createStatement().execute("INSERT INTO orders VALUES (4)");
+      Message placed = Message.of("OrderPlaced").data(Map.of("order", 4));
+      hf.withCommit(db).deliver(OutboxDelivery.of("mailer", placed).orderKey("ann"));
+      db.commit();
+
+      assertEquals(1, hf.withCommit(db).requests().size());
+    }
+  }
+
   @ParameterizedTest
   @MethodSource("databases")
   void eachRequestHasTheNodesFormAndNoEscapes(TestDatabase database) throws SQLException {
