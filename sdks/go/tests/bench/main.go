@@ -56,9 +56,10 @@ func run(ctx context.Context, servers []string) (err error) {
 		}
 		defer func() { err = errors.Join(err, db.drop()) }()
 		all, config.Resources[resource] = append(all, db), db.url
+		// As `handfast init` sets it.
+		config.Settings["resources."+resource+".session_leases"] = "true"
 	}
 	config.Settings["resources.decider.may_decide"] = "true"
-	config.Settings["resources.source.session_leases"] = "true"
 	config.Settings["cluster"] = all[0].name[:12]
 	node, err := handfasttest.New(config)
 	if err != nil {
@@ -79,10 +80,12 @@ func run(ctx context.Context, servers []string) (err error) {
 		err = compare(ctx, count,
 			[]*way{
 				twoPhase(all[:2], decisions),
-				throughSDK("the node decides", hf, all[:2]),
-				throughSDK("may_decide", hf, all[2:]),
+				throughSDK("own gid", hf, all[:2], withGID),
+				throughSDK("own gid, Sessions", hf, all[:2], withGIDAndSessions),
+				throughSDK("session_leases", hf, all[:2], plain),
+				throughSDK("may_decide", hf, all[2:], plain),
 			},
-			[]*way{local(all[2]), throughSDK("one database, may_decide", hf, all[2:3])})
+			[]*way{local(all[2]), throughSDK("one database, may_decide", hf, all[2:3], plain)})
 		if err != nil {
 			return err
 		}

@@ -30,7 +30,24 @@ type way struct {
 	rates, costs, leasedShares []float64
 }
 
-func throughSDK(name string, client *handfast.Client, databases []*database) *way {
+// plain is the request of a block that can use a lease.
+func plain([]*database) handfast.Request { return handfast.Request{} }
+
+// withGID is the request of a block that may be repeated, which must begin at the node.
+func withGID([]*database) handfast.Request { return handfast.Request{GID: rand.Text()} }
+
+func withGIDAndSessions(databases []*database) handfast.Request {
+	request := withGID(databases)
+	for _, db := range databases {
+		request.Sessions = append(request.Sessions, db.resource)
+	}
+	return request
+}
+
+func throughSDK(
+	name string, client *handfast.Client, databases []*database,
+	request func([]*database) handfast.Request,
+) *way {
 	w := &way{name: name, databases: databases}
 	w.transfer = func(ctx context.Context, account int) error {
 		block := func(ctx context.Context, tx *handfast.Tx) error {
@@ -41,7 +58,7 @@ func throughSDK(name string, client *handfast.Client, databases []*database) *wa
 			}
 			return nil
 		}
-		result, err := client.Transaction(ctx, handfast.Request{}, block)
+		result, err := client.Transaction(ctx, request(databases), block)
 		if strings.Contains(result.GID, "-8f45-") {
 			w.leased.Add(1)
 		}
