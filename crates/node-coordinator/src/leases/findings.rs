@@ -18,6 +18,11 @@ use tokio::time::timeout;
 
 use super::{ASKED_WITHIN, DEFAULT_DEADLINE_MS, Lease, Leases, Resource};
 
+const TURN_LEASES_ON: &str = "if your application runs blocks here, make them faster with \
+    `session_leases = true`: see \"Make blocks faster\" in docs/guide/databases.md";
+const REMOVE_OBSTACLE: &str = "if your application runs blocks here, remove that cause to make \
+    them faster: see \"Which blocks use a lease\" in docs/reference/session-leases.md";
+
 impl Leases {
     pub(crate) async fn findings(&self, resource: &Resource) -> Vec<Finding> {
         let unknown = self.unknown_decision(&resource.name).await;
@@ -25,36 +30,41 @@ impl Leases {
     }
 
     /// Tells by which path, and because of which setting, an SDK's plain transaction blocks commit
-    /// if they join this database first.
+    /// if they join this database first. A slow path is no fault, so it only gets a hint.
     pub(crate) async fn commit_path(&self, resource: &Resource) -> Option<Finding> {
         resource.participant.leasing()?;
-        let path = self.describe_path(resource).await?;
+        let (path, hint) = self.describe_path(resource).await?;
         Some(Finding {
             level: Level::Ok,
             code: "commit_path",
-            message: format!("plain blocks that join it first take the path {path}"),
-            cure: String::new(),
+            message: format!(
+                "plain blocks (without a gid of their own) that join it first take the path {path}"
+            ),
+            cure: hint.into(),
         })
     }
 
+    /// The path with its reason, and how to get a faster one unless the settings have chosen it.
     /// `None` if the database does not answer.
-    async fn describe_path(&self, resource: &Resource) -> Option<String> {
-        let open = |why: &str| Some(format!("`open` (two requests; the node decides): {why}"));
+    async fn describe_path(&self, resource: &Resource) -> Option<(String, &'static str)> {
+        let open = |why: &str, hint: &'static str| {
+            Some((format!("`open`, the slowest (two or more requests): {why}"), hint))
+        };
         if resource.session_leases == Some(false) {
-            return open("it has `session_leases = false`");
+            return open("it has `session_leases = false`", "");
         }
         if !self.resources.values().any(|one| one.session_leases == Some(true)) {
-            return open("no database has `session_leases` or `may_decide`");
+            return open("no database has `session_leases` or `may_decide`", TURN_LEASES_ON);
         }
         if let Err(why) = self.check_room(DEFAULT_DEADLINE_MS) {
-            return open(&why);
+            return open(&why, REMOVE_OBSTACLE);
         }
         let why = match self.trial_templates(resource).await? {
             Err(why) if why.cause.retryable() => return None,
-            Err(why) => return open(&why.message),
+            Err(why) => return open(&why.message, REMOVE_OBSTACLE),
             Ok(made) if !made.decide.is_empty() => {
                 let path = "`database` (no request; its commit decides): it has `may_decide`";
-                return Some(path.into());
+                return Some((path.into(), ""));
             }
             Ok(_) if resource.may_decide => "it has `may_decide`, but cannot decide",
             Ok(_) if resource.session_leases == Some(true) => "it has `session_leases`",
@@ -63,7 +73,7 @@ impl Leases {
                  such database takes the path `open`"
             }
         };
-        Some(format!("`leased` (one request; the node decides): {why}"))
+        Some((format!("`leased` (one request; the node decides): {why}"), ""))
     }
 
     /// The statements that a lease would get. `None` without a response in time.

@@ -28,12 +28,22 @@ async fn post_with(world: &World, path: &str, headers: &[(&str, &str)], body: Js
     world.send(request.body(Body::from(body.to_string())).unwrap()).await
 }
 
-async fn commit_path(site: &Site, resource: &str) -> String {
+/// The path that the resource's check names, and its hint.
+async fn path_and_hint(site: &Site, resource: &str) -> (String, String) {
     let checked = site.world.post(&format!("/v1/resources/{resource}:check"), "").await.body;
     let mut findings = checked["findings"].as_array().unwrap().iter();
     let found = findings.find(|finding| finding["code"] == "commit_path");
-    let message = found.unwrap_or_else(|| panic!("{checked}"))["message"].as_str().unwrap();
-    message.split('`').nth(1).unwrap().into()
+    let found = found.unwrap_or_else(|| panic!("{checked}"));
+    assert_eq!(found["level"], "ok", "a slow path is no fault");
+    let path = found["message"].as_str().unwrap().split('`').nth(1).unwrap();
+    (path.into(), found["cure"].as_str().unwrap_or_default().into())
+}
+
+/// For a path that the settings have chosen, and which therefore has no hint.
+async fn commit_path(site: &Site, resource: &str) -> String {
+    let (path, hint) = path_and_hint(site, resource).await;
+    assert_eq!(hint, "");
+    path
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,7 +114,8 @@ async fn a_token_gets_leases_only_by_and_for_the_databases_in_its_scope() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_local_database_decides_alone_although_leases_are_off() {
     let Some(site) = Site::new(&[MYSQL], &[]).await else { return };
-    assert_eq!(commit_path(&site, "d0").await, "open");
+    let (path, hint) = path_and_hint(&site, "d0").await;
+    assert!(path == "open" && hint.contains("`session_leases = true`"), "{path}: {hint}");
     let wanted = json!({ "resources": [], "local": "d0", "deadline_ms": NEVER_MS });
     let taken = site.world.post("/v1/session-leases", wanted).await;
     let lease: SessionLease = serde_json::from_value(taken.body).unwrap();
