@@ -1,3 +1,3 @@
 module order
 
-go 1.26
+go 1.24.0

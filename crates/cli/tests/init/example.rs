@@ -37,6 +37,13 @@ fn the_java_project_names_this_version_of_the_sdk() {
 }
 
 #[test]
+fn the_go_project_needs_no_newer_go_than_the_sdk() {
+    let version = |module: &'static str| module.lines().find(|line| line.starts_with("go "));
+    let sdk = version(include_str!("../../../../sdks/go/go.mod"));
+    assert_eq!(version(include_str!("../../templates/go/go.mod")), sdk);
+}
+
+#[test]
 fn nothing_is_written_beside_a_file_of_the_same_name_or_with_other_flags() {
     for (name, flag, said) in [
         ("order.yaml", "--json", "order.yaml is there already"),

@@ -126,12 +126,14 @@ func serve(work func(context.Context, string, Order) (string, error)) http.Handl
 			return
 		}
 		text, err := work(r.Context(), r.PathValue("gid"), order)
-		problem, isProblem := errors.AsType[*handfast.ProblemError](err)
-		if aborted, ok := errors.AsType[*handfast.AbortedError](err); ok && aborted.Branch != "" {
+		var aborted *handfast.AbortedError
+		var problem *handfast.ProblemError
+		var cause badInput
+		if errors.As(err, &aborted) && aborted.Branch != "" {
 			http.Error(w, "not ordered: "+aborted.Branch+" failed", http.StatusConflict)
-		} else if isProblem && problem.Code == "other_content" {
+		} else if errors.As(err, &problem) && problem.Code == "other_content" {
 			http.Error(w, "another order has this gid", http.StatusUnprocessableEntity)
-		} else if cause, ok := errors.AsType[badInput](err); ok {
+		} else if errors.As(err, &cause) {
 			http.Error(w, cause.Error(), http.StatusBadRequest)
 		} else if errors.Is(err, errNoSuchItem) {
 			http.Error(w, err.Error(), http.StatusNotFound)
