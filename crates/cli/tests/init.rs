@@ -38,6 +38,8 @@ fn secrets_are_only_in_files_that_their_owner_can_read() {
     let modes = fs::read_dir(&etc).unwrap().map(|file| file.unwrap().metadata().unwrap().mode());
     assert_eq!(modes.map(|mode| mode & 0o777).collect::<Vec<_>>(), [0o600; 10]);
     assert!(read("node.toml").contains(r#"/a \"b\"\u000A\\c""#), "{}", read("node.toml"));
+    let count = |line: &str| read("node.toml").lines().filter(|it| it.starts_with(line)).count();
+    assert_eq!([count("session_leases = true"), count("may_decide")], [3, 0], "for each database");
     let checked = run_in(directory.path(), &["config", "check", "--config", "etc/node.toml"]);
     assert_eq!((checked.0, checked.1.as_str()), (0, "no errors, no warnings\n"));
 }

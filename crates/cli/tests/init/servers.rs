@@ -183,6 +183,10 @@ async fn a_cluster_works_with_the_printed_rights_and_no_others() {
     let (code, out, err) = run_in(directory.path(), &check);
     assert_eq!((code, out.matches("[branch_works]").count()), (0, 2), "{out}{err}");
     assert!(!out.contains("warning"), "{out}");
+    // PostgreSQL lacks the rights for sessions, which the SQL has only as comments.
+    for part in ["path `leased`", "path `open`, the slowest", "remove that cause"] {
+        assert_eq!(out.matches(part).count(), 1, "{part}: {out}");
+    }
 
     let standby = Node::start(directory.path());
     let transfer = [add("checking", "account", -30), add("savings", "account", 30)];

@@ -17,7 +17,7 @@ pub fn resource(
 ) -> Result<String, String> {
     let (name, kind, here) = (&place.name, database.kind.name(), id(&database.name)?);
     let user = format!("{}@{}", id(&database.user)?, id(host)?);
-    let (other, login, rights) = match database.kind {
+    let (other, login, rights, connection_admin) = match database.kind {
         Kind::Mysql => (
             "MariaDB, give `init` an address with mariadb://",
             format!("WITH caching_sha2_password AS '{}'", hash::caching_sha2(&password.text)),
@@ -26,11 +26,13 @@ pub fn resource(
 -- To find the branches that a crash has left.
 GRANT XA_RECOVER_ADMIN ON *.* TO {user};\n"
             ),
+            "CONNECTION_ADMIN",
         ),
         _ => (
             "MySQL, give `init` an address with mysql://",
             format!("BY PASSWORD '{}'", hash::native(&password.text)),
             String::new(),
+            "CONNECTION ADMIN",
         ),
     };
     let grants = grants(place, database, &user)?;
@@ -59,6 +61,11 @@ GRANT SELECT, INSERT, UPDATE, DELETE ON {here}.handfast_marker_steps TO {user};
 
 -- Your tables. Leave out the rights that your statements do not need.
 {grants}
+-- For sessions, in which your application's own connection takes part. Its user must not be an
+-- administrator, or after a switch-over it could still commit at the read-only server.
+-- GRANT INSERT ON {here}.handfast_marker TO your_user;
+-- GRANT {connection_admin} ON *.* TO {user};
+
 -- The server's option file needs these, or a crash may lose what was committed:
 --   innodb_flush_log_at_trx_commit = 1
 --   sync_binlog = 1, and a binlog_format other than STATEMENT, if it has a binary log

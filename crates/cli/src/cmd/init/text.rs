@@ -15,6 +15,14 @@ const NO_RESOURCES: &str = "
 # url = \"postgres://handfast@127.0.0.1/bank\"
 # secret_file = \"bank.password\"
 ";
+/// `may_decide` stays off, because with it one database's outage locks rows in another.
+const BLOCKS: &str = "\
+# Lets a transaction block without a gid begin without a request to the node.
+session_leases = true
+# Faster still, but if this database fails, rows in the block's other one stay locked until it is
+# back. First read \"Make blocks faster\" in docs/guide/databases.md.
+# may_decide = true
+";
 
 pub fn configuration(plan: &Plan) -> String {
     let mut text = format!(
@@ -82,6 +90,9 @@ fn section(place: &Place) -> String {
                  # health_path = \"/healthz\"\n\
                  # Lets the service check that a call is from this node.\n\
                  # signing_secret_file = \"signing.key\"\n";
+    }
+    if address.database.is_some() && !place.is_store {
+        text += BLOCKS;
     }
     if place.is_store {
         let _ = write!(
