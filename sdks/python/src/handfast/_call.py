@@ -17,6 +17,7 @@ Kind = Literal["do", "undo", "try", "confirm", "cancel", "ask"]
 LOCAL = "local"
 """The branch that stands for the local transaction of an outbox."""
 
+_KINDS = get_args(Kind)
 _TOKEN_MAX = 2**53 - 1
 _KEEP_MS_MAX = 36_600 * 86_400_000
 _NAME = re.compile(r"[A-Za-z0-9._:-]{1,64}")
@@ -133,7 +134,7 @@ class Call:
     tracestate: str | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
-        if self.kind not in get_args(Kind):
+        if self.kind not in _KINDS:
             raise BadCall("`handfast-call` must be do, undo, try, confirm, cancel or ask")
         if self.kind == "ask":
             object.__setattr__(self, "branch", LOCAL)

@@ -7,7 +7,7 @@ import datetime
 import enum
 import json
 import uuid
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from decimal import Decimal
 from typing import Any
 
@@ -15,6 +15,7 @@ __all__ = ["dumps", "loads"]
 
 _plain = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 _quoted = json.encoder.encode_basestring
+_CONSTANTS = {None: "null", True: "true", False: "false"}
 
 
 class _Template:
@@ -25,7 +26,9 @@ class _Template:
 
 def loads(text: str | bytes) -> Any:
     """Reads JSON. Raises `ValueError` if it is none."""
-    return json.loads(text, parse_float=Decimal, parse_constant=_refuse)
+    if isinstance(text, (bytes, bytearray)):
+        text = text.decode(json.detect_encoding(text), "surrogatepass")
+    return _decoder.decode(text)
 
 
 def dumps(value: Any) -> str:
@@ -39,16 +42,20 @@ def dumps(value: Any) -> str:
         return str(value)
     if type(value) is dict:
         return _object(value)
+    if value is None or type(value) is bool:
+        return _CONSTANTS[value]
+    if type(value) is list:
+        return _array(value)
     if isinstance(value, enum.Enum):
         return dumps(value.value)
-    if value is None or isinstance(value, (str, int, float)):
+    if isinstance(value, (str, int, float)):
         return _plain(value)
     if isinstance(value, Decimal):
         return str(value) if value.is_finite() else _refuse(str(value))
     if isinstance(value, Mapping):
         return _object(value)
     if isinstance(value, (list, tuple)):
-        return "[" + ",".join(map(dumps, value)) + "]"
+        return _array(value)
     if isinstance(value, uuid.UUID):
         return _plain(str(value))
     if isinstance(value, (datetime.date, datetime.time)):
@@ -58,6 +65,10 @@ def dumps(value: Any) -> str:
     if isinstance(value, _Template):
         raise TypeError("the node reads no template in this place: pass a str")
     raise TypeError(f"a {type(value).__name__} is not JSON: convert it to a dict, list or str")
+
+
+def _array(items: Iterable[Any]) -> str:
+    return "[" + ",".join(map(dumps, items)) + "]"
 
 
 def _object(fields: Mapping[Any, Any]) -> str:
@@ -75,3 +86,7 @@ def _key(key: Any) -> str:
 
 def _refuse(name: str) -> str:
     raise ValueError(f"JSON has no {name}: use a finite number")
+
+
+# With options, `json.loads` builds a decoder for each text, which takes longer than a short text.
+_decoder = json.JSONDecoder(parse_float=Decimal, parse_constant=_refuse)

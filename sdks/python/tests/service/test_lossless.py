@@ -1,14 +1,15 @@
-"""Inputs that are written without a check come out as the check would have let them."""
+"""Values that are written without a check come out as the check would have let them."""
 
 import random
 import uuid
 from dataclasses import InitVar, dataclass, field
 from decimal import Decimal
+from typing import Any
 
 import pytest
 
 from handfast import _types
-from handfast._sagas import losses, lossless
+from handfast._sagas import losses, lossless, outputs, values
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +53,11 @@ class Seeded:
 
 
 @dataclass
+class Numbered:
+    id: uuid.UUID = field(default_factory=uuid.uuid4)
+
+
+@dataclass
 class Priced:
     price: Decimal
 
@@ -78,3 +84,25 @@ def test_what_is_written_quickly_passes_the_whole_check():
 )
 def test_a_class_that_may_change_a_value_is_checked(value):
     assert lossless.write(type(value), value) is None
+
+
+@pytest.mark.parametrize("hint", [Any, int, bool, str, type(None), Line])
+def test_an_output_is_written_as_the_whole_check_writes_it(hint):
+    def result_of(write, value, readers):
+        try:
+            return write(hint, value, readers, "output")
+        except _types.Misfit as misfit:
+            return str(misfit)
+
+    lines = [Line("é", None), Line("\ud800", 1), Line("a", True)]
+    for value in [None, True, 7, 10**400, "é", "\ud800", *lines]:
+        for readers in [[], *([values.Reader(one, False)] for one in (hint, Any, float))]:
+            checked = result_of(outputs._write_checked, value, readers)
+            assert result_of(outputs.write, value, readers) == checked
+
+
+def test_a_plain_input_that_lacks_a_varying_default_is_refused():
+    schema = _types.schema_of(Numbered)
+    values.check_input(Numbered, {"id": str(uuid.UUID(int=1))}, schema, pytest.fail)
+    with pytest.raises(losses.Loss, match="made by a function"):
+        values.check_input(Numbered, {}, schema, pytest.fail)

@@ -1,7 +1,7 @@
-"""Writes the inputs of which JSON certainly loses nothing, and which so need no check.
+"""Writes the values of which JSON certainly loses nothing, and which so need no check.
 
-Most inputs are dataclasses of texts, integers and ids. To read each of them back, and compare it,
-would cost more than the `INSERT` that starts its saga.
+Most inputs and outputs are texts, integers and ids, or dataclasses of them. To read each of them
+back, and compare it, would cost more than the `INSERT` that starts its saga.
 """
 
 from __future__ import annotations
@@ -34,6 +34,14 @@ def write(hint: Any, value: Any) -> dict[str, Any] | None:
     except (_NeedsCheck, AttributeError):
         return None
     return written
+
+
+def is_plain_scalar(hint: Any, value: Any) -> bool:
+    """Whether the value is its own JSON, and `hint` is its class or `Any`."""
+    kind = type(value)
+    if hint is not kind and hint is not Any:
+        return False
+    return value is None or kind in (str, bool) or (kind is int and -(2**63) <= value < 2**63)
 
 
 @functools.lru_cache(maxsize=1024)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
 from collections import abc
 from decimal import Decimal
@@ -11,7 +12,7 @@ from .. import _models, _types, json
 from .._frozen import nothing, results
 from .._local.watch import Misuse
 from ..barrier import LATER
-from . import losses, values
+from . import losses, lossless, values
 
 _NOT_WRITABLE = (TypeError, ValueError, RuntimeError)
 
@@ -23,8 +24,21 @@ class Output(NamedTuple):
     has_json: bool = True
 
 
-def write(hint: Any, value: Any, readers: abc.Iterable[values.Reader], place: str) -> Output:
+def write(hint: Any, value: Any, readers: abc.Sequence[values.Reader], place: str) -> Output:
     """Raises `Misfit` for a value of another type than `hint`, and `Misuse` for a failure."""
+    is_scalar = lossless.is_plain_scalar(hint, value)
+    tree = value if is_scalar else lossless.write(hint, value)
+    if is_scalar or tree is not None:
+        # A text may have a lone surrogate.
+        with contextlib.suppress(UnicodeEncodeError):
+            body = json.dumps(tree).encode()
+            return Output(body, _loss(Any, value, tree, readers, place) if readers else None)
+    return _write_checked(hint, value, readers, place)
+
+
+def _write_checked(
+    hint: Any, value: Any, readers: abc.Sequence[values.Reader], place: str
+) -> Output:
     left_out: list[str] = []
     try:
         tree, body = _strict_json(value, place)

@@ -94,7 +94,10 @@ def write_input(hint: Any, value: Any, schema: Schema | None) -> Input:
 def check_input(hint: Any, tree: Any, schema: Schema, warn: Callable[[str], None]) -> None:
     """Raises `Misfit` unless all functions of the run will get the input that was sent."""
     _check_not_rounded(tree, [schema], "input")
-    defaults.check_fixed(hint, tree, _types.load(hint, tree, "input"), "input", warn)
+    loaded = _types.load(hint, tree, "input")
+    # If no default was used, and no code of the class has run, a second reading gives the same.
+    if (whole := lossless.write(hint, loaded)) is None or whole != tree:
+        defaults.check_fixed(hint, tree, loaded, "input", warn)
 
 
 def _check_not_rounded(tree: Any, schemas: list[Any], place: str) -> None:

@@ -211,6 +211,7 @@ class Dispatcher:
             self._note_renewal(Renewed(polled_at, polled_at, response.get("stop", [])))
         for attempt in attempts:
             self._start_attempt(attempt)
+        self._executor.start_tasks()
 
     def _read_renewer(self) -> None:
         for renewed in self._renewer.take_renewals():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextvars
 import logging
 import queue
@@ -41,7 +42,9 @@ class Executor:
         self._functions, self._loop, self._on_end = functions, loop, on_end
         self._queue: queue.SimpleQueue[Attempt | None] = queue.SimpleQueue()
         self._threads = 0
-        self._idle_threads = threading.Semaphore(0)
+        self._idle_threads = collections.deque[None]()
+        """One item for each. A `Semaphore` would take a lock in Python for each attempt."""
+        self._new_tasks: list[Attempt] = []
         self._end_own_loop: Callable[[], object] = lambda: None
         if loop is None and functions.has_async:
             self._start_own_loop()
@@ -73,16 +76,28 @@ class Executor:
             release(source)
 
     def start(self, attempt: Attempt) -> None:
+        """Only one thread may call this. An `async def` waits for its `start_tasks`."""
         if self._functions.is_async(attempt):
-            assert self._loop
-            self._loop.call_soon_threadsafe(
-                self._start_task, attempt, context=contextvars.Context()
-            )
+            self._new_tasks.append(attempt)
             return
-        if not self._idle_threads.acquire(blocking=False):
+        if self._idle_threads:
+            self._idle_threads.pop()
+        else:
             start_thread(self._run_queued)
             self._threads += 1
         self._queue.put(attempt)
+
+    def start_tasks(self) -> None:
+        """Wakes the loop once for all new attempts, because each wake-up is a system call."""
+        attempts, self._new_tasks = self._new_tasks, []
+
+        def start_all() -> None:
+            for attempt in attempts:
+                self._start_task(attempt)
+
+        if attempts:
+            assert self._loop
+            self._loop.call_soon_threadsafe(start_all, context=contextvars.Context())
 
     def close(self) -> None:
         for _ in range(self._threads):
@@ -96,7 +111,7 @@ class Executor:
             except BaseException as error:
                 # A `def` has returned something that must be awaited.
                 result = results.failed(error)
-            self._idle_threads.release()
+            self._idle_threads.append(None)
             self._on_end(attempt, result)
 
     def _start_task(self, attempt: Attempt) -> None:

@@ -115,12 +115,14 @@ class Functions:
             async with contextlib.AsyncExitStack() as stack:
                 served = self._served[_key(attempt)]
                 attempt.function = served.function
-                stack.enter_context(_in_trace(attempt))
+                if "opentelemetry.trace" in sys.modules:
+                    stack.enter_context(_in_trace(attempt))
                 if served.function.is_async:
                     await stack.enter_async_context(django_connections.closing_broken_async())
-                else:
+                elif django_connections.uses_django():
                     stack.enter_context(_as_django_request())
-                await _enter(stack, self._context())
+                if self._context is not contextlib.nullcontext:
+                    await _enter(stack, self._context())
                 attempt.has_external_effect = served.function.is_external
                 run = self._run_transaction if served.has_barrier else self._run_external
                 return await run(served, attempt.call())
@@ -238,9 +240,6 @@ def _without_omitted(call: Call) -> Call:
 
 @contextlib.contextmanager
 def _in_trace(attempt: Attempt) -> Iterator[None]:
-    if "opentelemetry.trace" not in sys.modules:
-        yield
-        return
     from opentelemetry import context
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 

@@ -128,6 +128,8 @@ class Polls:
         self, results: list[dict[str, Any]], *, is_stopping: bool
     ) -> wire.WorkerOrders | None:
         fields = {"take": 0, "wait_ms": 0, "stopping": is_stopping}
+        if all(_FLAGS_OF_NEWER_FIELDS.keys().isdisjoint(one) for one in results):
+            return self._send({"results": results, **fields})
         full = _without(self._refused_fields, results)
         plain = _without(_FLAGS_OF_NEWER_FIELDS, results)
         if full != plain:
