@@ -1,22 +1,30 @@
 #!/usr/bin/env python3
-"""Measures sagas of two empty functions in workers, beside the same saga in YAML and on Temporal.
+"""Measures sagas of two empty functions in workers, beside the same saga in YAML, Temporal, DBOS.
 
 docs/internals/benchmarks.md has the method. A failed check ends it; a missed floor does not.
+
+Each part's program is started twice, with the role `worker` and with `callers`. It reads lines of
+"CALLERS SECONDS", runs a round for each, and prints a `Round` as one line of JSON.
 """
 
 import argparse
+import itertools
 import json
 import os
 import re
+import select
+import shutil
+import signal
 import socket
+import statistics
 import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -25,22 +33,41 @@ HOST = "127.0.0.1"
 CALLERS = (1, 64)
 # The longest wait for a server, and for a program beyond its seconds.
 PATIENCE_SECONDS = 180
+ROUNDS = 3
 WORKERS = ("go", "rust", "python", "python-asyncio", "typescript", "java")
-PARTS = ("yaml", *WORKERS, "temporal-python", "temporal-typescript")
-# A part, its baseline, and the floor of their ratio with the most callers.
-FLOORS = (
+PEERS = (
+    "dbos-python",
+    "temporal-python",
+    "temporal-python-local",
+    "temporal-typescript",
+    "temporal-typescript-local",
+)
+PARTS = ("yaml", *WORKERS, *PEERS)
+# The compilers of the JVM and of Node.js need this long under load, on two cores.
+WARM_UP_SECONDS = {"java": 60, "typescript": 10}
+WARM_UP_SECONDS |= {part: 10 for part in PEERS if part.startswith("temporal-")}
+OTHER_WARM_UP_SECONDS = 2
+# A part, its baseline, and the floor of their ratio with the most callers, if it has one.
+RATIOS = (
     ("go", "yaml", 0.4),
     # As fast, within the noise.
     ("rust", "go", 0.9),
+    ("python", "go", 0.42),
+    ("python-asyncio", "go", 0.42),
+    ("typescript", "go", None),
+    ("java", "go", 0.6),
+    ("python", "dbos-python", None),
     ("python", "temporal-python", 10),
     ("python-asyncio", "temporal-python", 10),
+    ("python", "temporal-python-local", None),
     ("typescript", "temporal-typescript", 10),
+    ("typescript", "temporal-typescript-local", None),
 )
 # Settings of the user's own servers must not reach the measured ones.
 ENVIRONMENT = {
     name: value
     for name, value in os.environ.items()
-    if not name.startswith(("HANDFAST_", "TEMPORAL_", "OTEL_"))
+    if not name.startswith(("HANDFAST_", "TEMPORAL_", "DBOS_", "PG", "OTEL_"))
 } | {
     "HANDFAST_LOG_LEVEL": "warn",
     "TEMPORAL_VERSION_CHECK_DISABLED": "1",
@@ -57,11 +84,12 @@ class Failure(Exception):
 
 
 @dataclass
-class Result:
-    """What a program prints. Its seconds last until every caller's last saga has ended."""
+class Round:
+    """Its seconds last until every caller's last saga has ended."""
 
     sagas: int
     seconds: float
+    # Of the steps in the process, since its start.
     calls: int
 
 
@@ -72,20 +100,30 @@ class Server:
     committed: Callable[[], int]
 
 
+# Both run a round, and take its callers and seconds. `Rate` returns sagas a second.
+RunRound = Callable[[int, float], Round]
+Rate = Callable[[int, float], float]
+
+
 def program(part: str, installed: Path, service: str) -> Command:
-    """The part's program. It takes address, callers and seconds, and prints one line of JSON."""
-    sdks = ROOT / "sdks"
-    python: Command = [sdks / "python/.venv/bin/python", sdks / "python/bench_workers.py"]
+    """The part's program, without the server's address and the role."""
+    python: Command = [ROOT / "sdks/python/.venv/bin/python", "-B", HERE / "saga.py"]
+    peer_python: Command = [installed / "python/bin/python", "-B"]
+    temporal_python: Command = [*peer_python, HERE / "temporal_saga.py"]
+    temporal_typescript: Command = ["node", installed / "typescript/dist/temporal-saga.js"]
     programs: dict[str, Command] = {
-        "yaml": [installed / "yaml_saga", service],
-        "go": [installed / "go_workers"],
+        "yaml": [installed / "go_saga", service],
+        "go": [installed / "go_saga"],
         "rust": [installed / "rust/release/handfast-bench-workers"],
-        "python": python,
-        "python-asyncio": [*python, "--asyncio"],
-        "typescript": ["node", sdks / "typescript/scripts/bench-workers.js"],
-        "java": [sdks / "java/benchmark/workers"],
-        "temporal-python": [installed / "python/bin/python", "-B", HERE / "temporal_saga.py"],
-        "temporal-typescript": ["node", installed / "typescript/dist/temporal-saga.js"],
+        "python": [*python, "threads"],
+        "python-asyncio": [*python, "tasks"],
+        "typescript": ["node", installed / "typescript/dist/saga.js"],
+        "java": ["java", "-cp", ROOT / "sdks/java/core/target/classes", HERE / "JavaSaga.java"],
+        "dbos-python": [*peer_python, HERE / "dbos_saga.py"],
+        "temporal-python": [*temporal_python, "regular"],
+        "temporal-python-local": [*temporal_python, "local"],
+        "temporal-typescript": [*temporal_typescript, "regular"],
+        "temporal-typescript-local": [*temporal_typescript, "local"],
     }
     return programs[part]
 
@@ -114,7 +152,9 @@ def get(url: str) -> str:
 
 
 @contextmanager
-def running(command: Command, data: Path, check_ready: Callable[[], object]) -> Iterator[None]:
+def running(
+    command: Command, data: Path, check_ready: Callable[[], object], stop: int = signal.SIGKILL
+) -> Iterator[None]:
     """Runs a server, and waits until `check_ready` raises nothing."""
     log = data / "log"
     with log.open("w") as file:
@@ -131,7 +171,7 @@ def running(command: Command, data: Path, check_ready: Callable[[], object]) -> 
                 time.sleep(0.2)
         yield
     finally:
-        server.kill()
+        server.send_signal(stop)
         server.wait()
 
 
@@ -162,18 +202,86 @@ def temporal(installed: Path, data: Path) -> Iterator[Server]:
     cli: Command = [installed / "temporal/bin/temporal", "--disable-config-file"]
     serve = [*cli, "server", "start-dev", "--headless", "--ip", HOST, "--port", str(port)]
     serve += ["--db-filename", data / "temporal.db", "--log-level", "error"]
+    # Without a write-ahead log, each commit would take several syncs.
+    serve += ["--sqlite-pragma", "journal_mode=WAL", "--sqlite-pragma", "synchronous=FULL"]
+    serve += ["--dynamic-config-value", "system.enableActivityEagerExecution=true"]
     count = [*cli, "workflow", "count", "--address", address, "--output", "json"]
     count += ["--query", "ExecutionStatus = 'Completed'"]
 
     def committed() -> int:
-        # The programs run one workflow before their clock starts.
-        return int(json.loads(output(count)).get("count", 0)) - 1
+        return int(json.loads(output(count)).get("count", 0))
 
     with running(serve, data, committed):
         yield Server(address, committed)
 
 
-def check_work(server: Server, sagas: int, calls: int) -> None:
+@contextmanager
+def postgres(data: Path) -> Iterator[Server]:
+    """PostgreSQL with default settings, for DBOS."""
+    programs = Path(output(["pg_config", "--bindir"]).strip())
+    as_owner: Command = []
+    # PostgreSQL refuses to run as root.
+    if os.geteuid() == 0:
+        shutil.chown(data, "nobody")
+        as_owner = ["setpriv", "--reuid=nobody"]
+    output([*as_owner, programs / "initdb", "--no-sync", "-U", "postgres", data / "db"])
+    port = free_port()
+    url = f"postgresql://postgres@{HOST}:{port}/postgres"
+    serve = [*as_owner, programs / "postgres", "-D", data / "db", "-h", HOST, "-p", str(port)]
+    query: Command = [programs / "psql", "--no-psqlrc", "--tuples-only", url, "--command"]
+    count = "SELECT count(*) FROM dbos.workflow_status WHERE status = 'SUCCESS'"
+    # SIGQUIT also ends the server's other processes.
+    with running([*serve, "-k", ""], data, lambda: output([*query, "SELECT"]), signal.SIGQUIT):
+        yield Server(url, lambda: int(output([*query, count])))
+
+
+@contextmanager
+def started(command: Command) -> Iterator[RunRound]:
+    """Starts a part's program, and waits until it responds."""
+    pipe = subprocess.PIPE
+    process = subprocess.Popen(command, env=ENVIRONMENT, stdin=pipe, stdout=pipe, bufsize=0)
+
+    def run_round(callers: int, seconds: float) -> Round:
+        assert process.stdin and process.stdout
+        process.stdin.write(f"{callers} {seconds}\n".encode())
+        is_readable = select.select([process.stdout], [], [], seconds + PATIENCE_SECONDS)[0]
+        line = process.stdout.readline() if is_readable else b""
+        if not line.startswith(b"{"):
+            raise Failure(f"{command} has not reported its round, but printed {line!r}")
+        return Round(**json.loads(line))
+
+    with process:
+        try:
+            run_round(0, 0)
+            yield run_round
+        finally:
+            process.kill()
+
+
+@contextmanager
+def processes(part: str, command: Command) -> Iterator[RunRound]:
+    """Starts the part's worker and callers. A round's `calls` are all calls so far."""
+    if part == "dbos-python":
+        with started(command) as run_round:
+            yield run_round
+    elif part == "rust":
+        # Its program is both worker and callers, for one round.
+        calls = 0
+
+        def run_once(callers: int, seconds: float) -> Round:
+            nonlocal calls
+            done = Round(**json.loads(output([*command, str(callers), str(seconds)], seconds)))
+            calls += done.calls
+            return replace(done, calls=calls)
+
+        yield run_once
+    else:
+        with started([*command, "worker"]) as worker, started([*command, "callers"]) as call:
+            yield lambda *load: replace(call(*load), calls=worker(0, 0).calls)
+
+
+def check_work(server: Server, rounds: list[Round]) -> None:
+    sagas, calls = sum(one.sagas for one in rounds), rounds[-1].calls
     if sagas == 0 or calls < 2 * sagas:
         raise Failure(f"{sagas} sagas of two steps made {calls} calls")
     # A server may count a saga after its caller has got the answer.
@@ -184,21 +292,44 @@ def check_work(server: Server, sagas: int, calls: int) -> None:
         raise Failure(f"the callers counted {sagas} sagas, and the server {committed}")
 
 
-def measure(part: str, callers: int, options: argparse.Namespace) -> Result:
-    """Runs the part's program at a new server with an empty store."""
+@contextmanager
+def measured(part: str, options: argparse.Namespace) -> Iterator[Rate]:
+    """Starts the part at a new server with an empty store, and checks its work at the end."""
     service = f"{HOST}:{free_port()}"
+    rounds: list[Round] = []
     # Not in the system's temporary directory, which may be in memory, where a sync is free.
     with tempfile.TemporaryDirectory(prefix="data-", dir=options.directory) as data:
         if part.startswith("temporal-"):
             start = temporal(options.directory, Path(data))
+        elif part.startswith("dbos-"):
+            start = postgres(Path(data))
         else:
             start = handfast(options.binary, Path(data), service if part == "yaml" else None)
-        with start as server:
-            command = program(part, options.directory, service)
-            command += [server.address, str(callers), str(options.seconds)]
-            result = Result(**json.loads(output(command, options.seconds).splitlines()[-1]))
-            check_work(server, result.sagas, result.calls)
-    return result
+        command = program(part, options.directory, service)
+        with start as server, processes(part, [*command, server.address]) as run_round:
+
+            def rate(callers: int, seconds: float) -> float:
+                rounds.append(last := run_round(callers, seconds))
+                work = f"{last.sagas} sagas in {last.seconds:.1f} s"
+                print(f"{part}, callers: {callers}: {work}", file=sys.stderr)
+                if last.seconds > 2 * seconds:
+                    print("  its last sagas were slow, so the rate may be too low", file=sys.stderr)
+                return last.sagas / last.seconds
+
+            yield rate
+            check_work(server, rounds)
+
+
+def measure(parts: list[str], options: argparse.Namespace) -> Rates:
+    """The parts take turns, so that a change in the machine's speed affects them all."""
+    found: dict[tuple[str, int], list[float]] = {}
+    with ExitStack() as stack:
+        rate_of = {part: stack.enter_context(measured(part, options)) for part in parts}
+        for part in parts:
+            rate_of[part](max(CALLERS), WARM_UP_SECONDS.get(part, OTHER_WARM_UP_SECONDS))
+        for callers, _, part in itertools.product(reversed(CALLERS), range(ROUNDS), parts):
+            found.setdefault((part, callers), []).append(rate_of[part](callers, options.seconds))
+    return {key: statistics.median(rates) for key, rates in found.items()}
 
 
 def report(parts: list[str], rates: Rates) -> None:
@@ -206,21 +337,21 @@ def report(parts: list[str], rates: Rates) -> None:
     print(f"| sagas a second | {one} caller | {many} callers |\n|---|---:|---:|")
     for part in parts:
         print(f"| {part} | {rates[part, one]:.1f} | {rates[part, many]:.1f} |")
-    ratios = [(part, (other, many), other, floor) for part, other, floor in FLOORS]
+    ratios = [(part, (other, many), other, floor) for part, other, floor in RATIOS]
     ratios += [(part, (part, one), f"{one} caller", 1) for part in WORKERS]
     print(f"\n| {many} callers | against | ratio | floor | |\n|---|---|---:|---:|---|")
     for part, baseline, against, floor in ratios:
         if (part, many) in rates and baseline in rates:
             ratio = rates[part, many] / rates[baseline]
-            verdict = "reached" if ratio >= floor else "MISSED"
-            print(f"| {part} | {against} | {ratio:.2f} | {floor} | {verdict} |")
+            verdict = "" if floor is None else "reached" if ratio >= floor else "MISSED"
+            print(f"| {part} | {against} | {ratio:.2f} | {floor or ''} | {verdict} |")
 
 
 def read_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("parts", nargs="*", help=f"by default all: {', '.join(PARTS)}")
     parser.add_argument("--binary", type=Path, required=True, help="the node's program")
-    parser.add_argument("--seconds", type=float, default=8, help="of each measurement (8)")
+    parser.add_argument("--seconds", type=float, default=3, help="of each round (3)")
     parser.add_argument(
         "--directory",
         type=Path,
@@ -243,20 +374,10 @@ def main() -> None:
     parts = [part for part in PARTS if part in (options.parts or PARTS)]
     if subprocess.run([HERE / "install", options.directory, *parts], stdout=sys.stderr).returncode:
         sys.exit("the installation has failed")
-    rates: Rates = {}
-    for part in parts:
-        for callers in CALLERS:
-            print(f"{part}, callers: {callers} … ", end="", file=sys.stderr, flush=True)
-            try:
-                result = measure(part, callers, options)
-            except (Failure, OSError) as error:
-                sys.exit(f"failed: {error}")
-            work = f"{result.sagas} sagas and {result.calls} calls in {result.seconds:.1f} s"
-            print(work, file=sys.stderr)
-            if result.seconds > 2 * options.seconds:
-                print("  its last sagas were slow, so the rate may be too low", file=sys.stderr)
-            rates[part, callers] = result.sagas / result.seconds
-    report(parts, rates)
+    try:
+        report(parts, measure(parts, options))
+    except (Failure, OSError) as error:
+        sys.exit(f"failed: {error}")
 
 
 if __name__ == "__main__":

@@ -1,25 +1,28 @@
 // The saga on Temporal. Its worker bundles this file, and runs it in a sandbox.
 
-import { proxyActivities } from "@temporalio/workflow";
+import { proxyActivities, proxyLocalActivities } from "@temporalio/workflow";
+
+import type { Input } from "./rounds.js";
 
 export interface Activities {
-  step: (name: string) => Promise<void>;
-  undo: (name: string) => Promise<void>;
+  step: (input: Input) => Promise<number>;
+  undo: () => Promise<void>;
 }
 
 // Short, because an activity that an overloaded server loses is repeated only after this time.
-const { step, undo } = proxyActivities<Activities>({ startToCloseTimeout: "5 seconds" });
+const options = { startToCloseTimeout: 5000 };
 
-export async function saga(): Promise<void> {
-  const begun: string[] = [];
+export async function saga(input: Input, isLocal: boolean): Promise<void> {
+  const { step, undo } = (isLocal ? proxyLocalActivities : proxyActivities)<Activities>(options);
+  let begun = 0;
   try {
-    for (const name of ["first", "second"]) {
-      begun.push(name);
-      await step(name);
+    while (begun < 2) {
+      begun += 1;
+      await step(input);
     }
   } catch (error) {
-    for (const name of begun.reverse()) {
-      await undo(name);
+    for (; begun > 0; begun -= 1) {
+      await undo();
     }
     throw error;
   }

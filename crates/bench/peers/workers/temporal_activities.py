@@ -1,16 +1,16 @@
 """The empty activities of the saga on Temporal."""
 
+import rounds
+from rounds import Input
 from temporalio import activity
 
-calls = 0
+
+@activity.defn
+async def step(input: Input) -> int:
+    rounds.calls.append(None)
+    return 1
 
 
 @activity.defn
-async def step(name: str) -> None:
-    global calls
-    calls += 1
-
-
-@activity.defn
-async def undo(name: str) -> None:
+async def undo() -> None:
     pass

@@ -1,43 +1,44 @@
-"""Measures Temporal's workflows of two empty activities, with callers and worker in this process.
+"""The saga on Temporal: `temporal_saga.py regular|local ADDRESS worker|callers`.
 
-Arguments: the server's address, callers, seconds. One workflow runs before the clock starts.
+The first argument is the kind of its activities.
 """
 
 import asyncio
-import json
 import sys
-import time
 import uuid
+from contextlib import nullcontext
 
-import temporal_activities as activities
+import rounds
+from rounds import Input
+from temporal_activities import step, undo
 from temporal_workflow import Saga
 from temporalio.client import Client
-from temporalio.worker import Worker
+from temporalio.worker import PollerBehaviorAutoscaling, Worker
 
 QUEUE = "bench"
 
 
-async def main(address: str, callers: int, seconds: float) -> None:
+def new_worker(client: Client) -> Worker:
+    return Worker(
+        client,
+        task_queue=QUEUE,
+        workflows=[Saga],
+        activities=[step, undo],
+        workflow_task_poller_behavior=PollerBehaviorAutoscaling(),
+        activity_task_poller_behavior=PollerBehaviorAutoscaling(),
+    )
+
+
+async def main(activities: str, address: str, role: str) -> None:
     client = await Client.connect(address)
 
-    async def run_saga() -> None:
-        await client.execute_workflow(Saga.run, id=str(uuid.uuid4()), task_queue=QUEUE)
+    async def run_saga(input: Input) -> None:
+        args = [input, activities == "local"]
+        await client.execute_workflow(Saga.run, args=args, id=str(uuid.uuid4()), task_queue=QUEUE)
 
-    async def call() -> int:
-        sagas = 0
-        while time.monotonic() < began + seconds:
-            await run_saga()
-            sagas += 1
-        return sagas
-
-    functions = [activities.step, activities.undo]
-    async with Worker(client, task_queue=QUEUE, workflows=[Saga], activities=functions):
-        await run_saga()
-        activities.calls, began = 0, time.monotonic()
-        sagas = sum(await asyncio.gather(*(call() for _ in range(callers))))
-        took = time.monotonic() - began
-    print(json.dumps({"sagas": sagas, "seconds": took, "calls": activities.calls}))
+    async with new_worker(client) if role == "worker" else nullcontext():
+        await rounds.with_tasks(run_saga)
 
 
 if __name__ == "__main__":
-    asyncio.run(main(sys.argv[1], int(sys.argv[2]), float(sys.argv[3])))
+    asyncio.run(main(*sys.argv[1:]))

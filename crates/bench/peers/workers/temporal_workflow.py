@@ -6,6 +6,7 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError
 
 with workflow.unsafe.imports_passed_through():
+    from rounds import Input
     from temporal_activities import step, undo
 
 # Short, because an activity that an overloaded server loses is repeated only after this time.
@@ -15,13 +16,14 @@ TIMEOUT = timedelta(seconds=5)
 @workflow.defn
 class Saga:
     @workflow.run
-    async def run(self) -> None:
-        begun: list[str] = []
+    async def run(self, input: Input, is_local: bool) -> None:
+        execute = workflow.execute_local_activity if is_local else workflow.execute_activity
+        begun = 0
         try:
-            for name in ("first", "second"):
-                begun.append(name)
-                await workflow.execute_activity(step, name, start_to_close_timeout=TIMEOUT)
+            for _ in range(2):
+                begun += 1
+                await execute(step, input, start_to_close_timeout=TIMEOUT)
         except ActivityError:
-            for name in reversed(begun):
-                await workflow.execute_activity(undo, name, start_to_close_timeout=TIMEOUT)
+            for _ in range(begun):
+                await execute(undo, start_to_close_timeout=TIMEOUT)
             raise
