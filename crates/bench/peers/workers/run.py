@@ -205,6 +205,8 @@ def temporal(installed: Path, data: Path) -> Iterator[Server]:
     # Without a write-ahead log, each commit would take several syncs.
     serve += ["--sqlite-pragma", "journal_mode=WAL", "--sqlite-pragma", "synchronous=FULL"]
     serve += ["--dynamic-config-value", "system.enableActivityEagerExecution=true"]
+    # By default, the server's one shard looks for new tasks only 20 times a second.
+    serve += ["--dynamic-config-value", "history.transferProcessorMaxPollRPS=1000"]
     count = [*cli, "workflow", "count", "--address", address, "--output", "json"]
     count += ["--query", "ExecutionStatus = 'Completed'"]
 
