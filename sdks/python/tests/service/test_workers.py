@@ -30,6 +30,7 @@ from handfast import (
 )
 from handfast._db.connection import finish
 from handfast._workers import results
+from handfast._workers.polls import Polls
 from handfast.testing import Node
 
 ONCE = {"retry": {"attempts": 1}}
@@ -314,6 +315,33 @@ def test_outputs_of_a_list_that_were_not_kept_are_not_none(hf, saga):
     saga.external(lambda: "x" * 60_000, name="long", for_each=str([0] * 20), at_once=20)
     with hf.worker(saga), pytest.raises(ValueError, match="too long to be kept"):
         hf.run_saga(saga).output("long")
+
+
+def test_a_worker_full_of_settled_results_makes_no_long_poll(hf, saga, monkeypatch):
+    saga.external(lambda: None, name="work")
+    send, waits, is_full = Polls._send, [], threading.Event()
+
+    def with_late_report(polls, fields):
+        if fields.get("running") == [] and fields["take"] == 0:
+            waits.append(fields["wait_ms"])
+            is_full.set()
+        if fields.get("running"):
+            # Otherwise the report that is held back would make this test slow.
+            fields["wait_ms"] = 20
+        if is_full.is_set() or "results" not in fields:
+            return send(polls, fields)
+        if len(fields["results"]) < 2:
+            return None
+        response = send(polls, fields)
+        assert is_full.wait(PATIENCE)
+        return response
+
+    monkeypatch.setattr(Polls, "_send", with_late_report)
+    with hf.worker(saga, concurrency=1):
+        for run in [hf.start_saga(saga) for _ in range(3)]:
+            assert ended(hf, run.gid) == "committed"
+    # The node has no news that could end this poll, so the third run has waited for it.
+    assert waits[0] <= 100
 
 
 def test_no_more_functions_run_than_the_concurrency(hf, saga):

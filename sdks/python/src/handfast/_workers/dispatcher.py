@@ -188,8 +188,12 @@ class Dispatcher:
                 by_step = {step: limit - self._running_by_step[step] for step, limit in limits}
                 self._read_renewer()
                 leases = self._leases()
+                # A result whose lease has ended frees its place with no news to end the poll.
+                is_brief = count <= 0 and any(one.is_lost for one in self._unreported.values())
             polled_at = time.monotonic()
-            if response := self._polls.take(leases, count, by_step, is_stopping=is_stopping):
+            if response := self._polls.take(
+                leases, count, by_step, is_stopping=is_stopping, is_brief=is_brief
+            ):
                 backoff.reset()
                 self._accept(response, polled_at)
             else:

@@ -27,6 +27,7 @@ _log = logging.getLogger("handfast")
 PAUSE_MAX = 0.5
 # The time for a response, beside the node's own wait, even if leases are very short.
 _RESPONSE_SECONDS_MIN = 5.0
+_BRIEF_WAIT_MS = 100
 _REFUSALS = (400, 403, 404, 405, 413, 422)
 # The fields of a result that an older node refuses, with the flags by which a node asks for them.
 _FLAGS_OF_NEWER_FIELDS = {
@@ -82,10 +83,16 @@ class Polls:
         self._responded_at = time.monotonic()
 
     def take(
-        self, running: list[str], count: int, by_step: dict[str, int], *, is_stopping: bool
+        self,
+        running: list[str],
+        count: int,
+        by_step: dict[str, int],
+        *,
+        is_stopping: bool,
+        is_brief: bool,
     ) -> wire.WorkerOrders | None:
         """Renews the leases, and waits for calls or for news of the leases."""
-        wait_ms = self.lease_ms // 4
+        wait_ms = min(self.lease_ms // 4, _BRIEF_WAIT_MS) if is_brief else self.lease_ms // 4
         fields = {"running": running, "take": count, "wait_ms": wait_ms, "stopping": is_stopping}
         if response := self._send(fields | _by_step(by_step)):
             self.lease_ms = response["lease_ms"]
