@@ -21,7 +21,7 @@ use crate::{
     clock::Clock,
     link::{Link, Wait},
     primary::Primary,
-    schema,
+    schema::{self, Layout},
     trouble::Trouble,
 };
 
@@ -44,7 +44,8 @@ pub(crate) struct Server {
     pub primary: Mutex<Option<Primary>>,
     /// When a harmless warning of the server was last logged.
     pub warned_at: Mutex<Option<Instant>>,
-    is_migrated: AtomicBool,
+    /// The store may have a later one that this node has not seen yet.
+    layout: Mutex<Layout>,
     /// As of this node's last announcement.
     has_older_nodes: AtomicBool,
     clock: Clock,
@@ -109,7 +110,7 @@ impl Database {
             preferred: AtomicUsize::new(0),
             primary: Mutex::default(),
             warned_at: Mutex::default(),
-            is_migrated: AtomicBool::new(false),
+            layout: Mutex::new(Layout::Plain),
             has_older_nodes: AtomicBool::new(false),
             clock: Clock::default(),
             schema: schema::quoted(&settings.schema),
@@ -125,7 +126,11 @@ impl Database {
 
     /// See [`LogReader::is_migrated`](handfast_log::LogReader::is_migrated).
     pub(crate) fn is_migrated(&self) -> bool {
-        self.server.is_migrated.load(Relaxed)
+        self.layout() >= Layout::Labels
+    }
+
+    pub(crate) fn layout(&self) -> Layout {
+        *self.server.layout.lock()
     }
 
     pub(crate) fn has_older_nodes(&self) -> bool {
@@ -136,8 +141,9 @@ impl Database {
         self.server.has_older_nodes.store(are_there, Relaxed);
     }
 
-    pub(crate) fn set_migrated(&self) {
-        self.server.is_migrated.store(true, Relaxed);
+    pub(crate) fn raise_layout(&self, seen: Layout) {
+        let mut layout = self.server.layout.lock();
+        *layout = seen.max(*layout);
     }
 
     /// The time of the cluster. It is set only once a map was read.

@@ -15,17 +15,23 @@ use handfast_log::{
 use handfast_storage::{LogName, Part};
 use tokio_postgres::Row;
 
-use self::{blocks::Shared, changes::Changes, lists::Lists, read_ahead::ReadAhead, rows::Rows};
+use self::{
+    blocks::Shared, changes::Changes, finished::Finished, lists::Lists, read_ahead::ReadAhead,
+    rows::Rows,
+};
 use crate::{
     args::{Arg, arg, capped, placeholders},
+    schema::Layout,
     tenure::{PartitionId, Pulse, Tenure},
     trouble::Trouble,
     writer::{Reached, Writer},
 };
 
 mod blocks;
+mod bundles;
 mod changes;
 mod export;
+mod finished;
 mod import;
 mod lanes;
 mod lists;
@@ -62,8 +68,22 @@ pub(crate) fn open(tenure: &Tenure, name: LogName) -> Result<Box<dyn NodeLog>, L
     let notes = notes.iter().map(rows::age).map(|note| (note.open_ms, note.position)).collect();
     let held = rows.names(&writer.read(rows::HELD, &args)?)?;
     let shared = blocks::is_shared(tenure, name).then(Shared::default);
-    let (ahead, pulse) = (ReadAhead::default(), None);
-    let mut log = StoreLog { writer, name, kind, rows, head, notes, held, shared, ahead, pulse };
+    let mut log = StoreLog {
+        writer,
+        name,
+        kind,
+        rows,
+        head,
+        notes,
+        held,
+        shared,
+        ahead: ReadAhead::default(),
+        finished: Finished::default(),
+        pulse: None,
+    };
+    if log.layout() < Layout::Generations {
+        log.confirm_layout()?;
+    }
     if log.shared.is_some() {
         log.begin_shared()?;
     }
@@ -84,6 +104,7 @@ struct StoreLog {
     /// Only if several shares write it.
     shared: Option<Shared>,
     ahead: ReadAhead,
+    finished: Finished,
     /// From the first check on, since only a running partition is checked regularly.
     pulse: Option<Pulse>,
 }
@@ -99,10 +120,44 @@ impl StoreLog {
         self.writer.append_to(to, function, args).inspect(|()| self.note_pulse())
     }
 
-    /// Nodes up to 0.4.0 cannot read packs, and only a migrated store keeps those nodes out.
-    fn changes<'a>(&self, batch: &'a Batch, last: Position, now_ms: u64) -> Changes<'a> {
-        let may_pack = self.writer.tenure().database().is_migrated();
-        Changes::new(self.kind, batch, last, now_ms, may_pack)
+    fn layout(&self) -> Layout {
+        self.writer.tenure().database().layout()
+    }
+
+    /// Appends an empty batch, and learns of a migration with it. That must precede all work on
+    /// streams that another node has written, since that node may have moved them to `finished`.
+    fn confirm_layout(&mut self) -> Result<(), LogError> {
+        let layout = format!(", {}", Layout::SQL);
+        let row = self.writer.send(self.writer.reached(), "true", &[], &layout)?;
+        self.writer.tenure().database().raise_layout(Layout::of(&row, 1));
+        Ok(())
+    }
+
+    /// The first record gets the position after `last`. Must come before the batch is sent.
+    fn changes<'a>(&mut self, batch: &'a Batch, last: Position, now_ms: u64) -> Changes<'a> {
+        let layout = self.layout();
+        let mut changes = Changes::new(self.kind, batch, now_ms, layout);
+        if layout == Layout::Generations {
+            changes.generation = self.finished.generation(now_ms);
+            let names = batch.changes().iter().map(|change| &*change.stream);
+            let unchecked = names.filter(|name| self.ahead.may_be_finished(name));
+            changes.unchecked = unchecked.map(str::as_bytes).collect();
+        }
+        self.ahead.note_batch(batch);
+        changes.place_after(last);
+        changes
+    }
+
+    /// Reads first: the answer of a write can be lost, and an idle log should write nothing.
+    fn prune_streams(&mut self, last: Position, limit: usize) -> Result<usize, LogError> {
+        let (kind, last, most) = (self.kind, capped(last), capped(limit));
+        let args = [arg(&kind), arg(&last), arg(&most)];
+        let rows = self.ask("SELECT * FROM {s}.old_streams($1, $2, $3)", &args)?;
+        let names: Vec<&[u8]> = rows.iter().map(|row| row.get(0)).collect();
+        if !names.is_empty() {
+            self.write(self.writer.reached(), "remove_streams", &[arg(&kind), arg(&names)])?;
+        }
+        Ok(names.len())
     }
 
     fn note_pulse(&self) {
@@ -128,15 +183,14 @@ impl Log for StoreLog {
             let next = self.last_position() + 1;
             return self.confirm().map(|()| next..next);
         }
-        self.ahead.forget_streams_of(batch);
         if self.shared.is_some() {
             return self.append_shared(batch, now_ms);
         }
         let changes = self.changes(batch, before.position, now_ms);
         let position = changes.last_position();
         let reached = Reached { position, stamp: now_ms, ..before };
-        let args = changes.args();
-        let call = format!("{{s}}.add_records({}) IS NULL", placeholders(1, args.len()));
+        let (function, args) = changes.call();
+        let call = format!("{{s}}.{function}({}) IS NULL", placeholders(1, args.len()));
         self.write_reading_ahead(reached, &call, &args)?;
         Ok(before.position + 1..position + 1)
     }
@@ -199,19 +253,13 @@ impl Log for StoreLog {
         self.shared.as_ref().map_or(self.writer.reached().position, |shared| shared.last)
     }
 
-    /// Reads first: the answer of a write can be lost, and an idle log should write nothing.
+    /// The old rows in `stream` go first, as most of them are from before a migration or a restore.
     fn prune(&mut self, last: Position, limit: usize) -> Result<usize, LogError> {
-        if self.shared.is_some() {
-            return self.prune_own(last, limit);
-        }
-        let (kind, last, most) = (self.kind, capped(last), capped(limit));
-        let args = [arg(&kind), arg(&last), arg(&most)];
-        let rows = self.ask("SELECT * FROM {s}.old_streams($1, $2, $3)", &args)?;
-        let names: Vec<&[u8]> = rows.iter().map(|row| row.get(0)).collect();
-        if !names.is_empty() {
-            self.write(self.writer.reached(), "remove_streams", &[arg(&kind), arg(&names)])?;
-        }
-        Ok(names.len())
+        let removed = match self.shared {
+            Some(_) => self.prune_own(last, limit)?,
+            None => self.prune_streams(last, limit)?,
+        };
+        Ok(removed + self.prune_finished(last, limit - removed)?)
     }
 
     fn check(&mut self) -> Result<(), LogError> {
@@ -256,6 +304,7 @@ impl NodeLog for StoreLog {
     fn aged(&mut self, passed: Duration, kept: Duration) -> Result<Position, LogError> {
         let ms = |time: Duration| capped(time.as_millis()).cast_unsigned();
         let kept = ms(kept);
+        self.finished.set_retention(kept);
         if self.shared.is_some() {
             let old = self.old_position(kept)?;
             if self.writer.tenure().share().is_some() {

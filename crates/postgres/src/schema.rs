@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use handfast_core::id::Cluster;
 use handfast_log::LogError;
+use tokio_postgres::Row;
 
 use crate::{
     args::{arg, random},
@@ -19,13 +20,21 @@ pub(crate) const SPREAD: u32 = 2;
 /// The format of a store that a node or an administrator makes.
 pub(crate) const FORMAT_OF_NEW: u32 = 1;
 
-/// What a node announces as its newest format. 3 stands for a migrated store of format 1 or 2, and
-/// 4 for one with queued runs.
+/// What a node announces as its newest format. For a store of format 1 or 2, 3 stands for
+/// [`Layout::Labels`], and 4 for [`Layout::Generations`] and queued runs.
 pub(crate) const ANNOUNCED_FORMAT: i32 = 4;
 
 const LABELS: &str = include_str!("schema/labels.sql");
 const REMOVALS: &str = include_str!("schema/removals.sql");
-const SHARED_RECORDS: &str = include_str!("schema/shared_records.sql");
+const FINISHED: &str = concat!(
+    include_str!("schema/finished.sql"),
+    "\n",
+    include_str!("schema/changes.sql"),
+    "\n",
+    include_str!("schema/reads.sql"),
+    "\n",
+    include_str!("schema/label_lists.sql"),
+);
 const MIGRATION_TRIGGERS: &str = include_str!("schema/migration_triggers.sql");
 const GRANTS: &str = include_str!("schema/spread_end.sql");
 
@@ -41,9 +50,9 @@ const FILES: &[&str] = &[
     include_str!("schema/import.sql"),
     include_str!("schema/events.sql"),
     include_str!("schema/event_writes.sql"),
-    LABELS,
-    SHARED_RECORDS,
     REMOVALS,
+    FINISHED,
+    LABELS,
     MIGRATION_TRIGGERS,
     VERSION_TRIGGERS,
 ];
@@ -53,7 +62,7 @@ pub(crate) const SPREAD_FILES: &[&str] = &[
     include_str!("schema/spread_begin.sql"),
     include_str!("schema/shares.sql"),
     include_str!("schema/shared_logs.sql"),
-    SHARED_RECORDS,
+    include_str!("schema/shared_records.sql"),
     REMOVALS,
     GRANTS,
     MIGRATION_TRIGGERS,
@@ -63,15 +72,38 @@ pub(crate) const SPREAD_FILES: &[&str] = &[
 /// The statements that add to an older store what a new one has, in one transaction.
 pub(crate) const MIGRATION_FILES: &[&str] = &[
     include_str!("schema/migration_begin.sql"),
-    SHARED_RECORDS,
     REMOVALS,
+    FINISHED,
     LABELS,
     MIGRATION_TRIGGERS,
     GRANTS,
 ];
 
-/// Has a row if the store is migrated.
-pub(crate) const IS_MIGRATED: &str = "SELECT WHERE to_regclass('{s}.stream_label') IS NOT NULL";
+/// The tables that a store has for its logs. A migration only ever raises it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Layout {
+    /// As up to 0.4.0.
+    Plain,
+    /// As in 0.5.0, with `stream_label` and packs.
+    Labels,
+    /// With `finished`, too.
+    Generations,
+}
+
+impl Layout {
+    /// An expression that tells the layout in its statement's snapshot.
+    pub(crate) const SQL: &str = "(SELECT count(*) FROM pg_catalog.pg_class WHERE relname IN \
+        ('stream_label', 'finished') AND relnamespace = '{s}'::regnamespace)";
+
+    /// Reads the value of [`Layout::SQL`].
+    pub(crate) fn of(row: &Row, column: usize) -> Self {
+        match row.get::<_, i64>(column) {
+            0 => Self::Plain,
+            1 => Self::Labels,
+            _ => Self::Generations,
+        }
+    }
+}
 
 /// Lets the running transaction last as long as its work does, whatever the server or the role
 /// has set. Only PostgreSQL 17 and later have `transaction_timeout`. It takes a snapshot.
@@ -94,7 +126,7 @@ pub fn spread_sql(schema: &str) -> String {
     script.replace("{s}", &quoted(schema)) + "\nCOMMIT;\n"
 }
 
-/// The transaction that migrates a store of 0.4.0 or earlier, for an administrator. Nodes may be
+/// The transaction that migrates a store of 0.5.0 or earlier, for an administrator. Nodes may be
 /// running, but none of those versions. It may be repeated.
 pub fn migration_sql(schema: &str) -> String {
     format!("BEGIN;\n\n{}\nCOMMIT;\n", MIGRATION_FILES.join("\n")).replace("{s}", &quoted(schema))
@@ -181,8 +213,8 @@ pub(crate) fn prepare_as(database: &Database, new: u32) -> Result<Meta, LogError
     let name = settings.cluster.as_ref().map_or(made_up.as_str(), Cluster::as_str);
     let args = [arg(&settings.accept_unreplicated), arg(&name)];
     database.query("SELECT {s}.initialize($1, $2)", &args)?;
-    if !database.query(IS_MIGRATED, &[])?.is_empty() {
-        database.set_migrated();
+    for row in database.query(&format!("SELECT {}", Layout::SQL), &[])? {
+        database.raise_layout(Layout::of(&row, 0));
     }
     let meta = read_meta(database)?;
     match &settings.cluster {

@@ -4,6 +4,7 @@ mod bed;
 
 mod answers;
 mod fences;
+mod finished;
 mod logs;
 mod on_demand;
 mod packs;

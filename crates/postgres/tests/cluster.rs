@@ -28,7 +28,7 @@ mod take_over;
 mod time_limits;
 mod versions;
 
-/// Lets a test write the rows of nodes up to 0.4.0.
+/// Lets a test write the rows of older nodes.
 const ADMIT_OLDER_NODES: &str = "DROP FUNCTION {s}.refuse_unmigrated_node CASCADE";
 
 /// A schema that is dropped at the end.

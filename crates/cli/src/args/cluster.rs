@@ -42,7 +42,7 @@ pub enum StoreCommand {
         /// Print instead the SQL that does what `handfast cluster spread` does.
         #[arg(long)]
         spread: bool,
-        /// Print instead the SQL that migrates a store of version 0.4.0 or earlier.
+        /// Print instead the SQL that migrates a store of version 0.5.0 or earlier.
         #[arg(long, conflicts_with = "spread")]
         migrate: bool,
     },

@@ -9,7 +9,7 @@ use crate::{
     args::arg,
     database::{ANSWER_WITHIN, Database},
     link::{Link, Wait},
-    schema::{IS_MIGRATED, MIGRATION_FILES},
+    schema::{Layout, MIGRATION_FILES},
     trouble::Trouble,
 };
 
@@ -32,14 +32,23 @@ impl Migration {
         Self { database: database.clone(), link: database.link(), reported: None }
     }
 
-    /// Migrates the store if that is possible now. [`Database::is_migrated`] has the result.
+    /// Whether the store is known to have all that a new one has.
+    pub(super) fn is_done(&self) -> bool {
+        self.database.layout() == Layout::Generations
+    }
+
+    /// Migrates the store if that is possible now.
     pub(super) fn attempt(&mut self) {
         let Err(trouble) = self.migrate() else { return };
         if self.reported.as_ref() != Some(&trouble) {
+            let consequence = match self.database.layout() {
+                Layout::Plain => "it keeps no labels, failures or restarts",
+                _ => "it writes more WAL than it needs to",
+            };
             tracing::warn!(
                 store = self.database.location(),
                 cause = trouble.describe(),
-                "the store is not migrated yet, so it keeps no labels, failures or restarts"
+                "the store is not migrated yet, so {consequence}"
             );
             self.reported = Some(trouble);
         }
@@ -48,7 +57,7 @@ impl Migration {
     /// Blocks until the store is migrated, or this node is no member any more.
     pub(super) fn repeat_while(mut self, is_member: impl Fn() -> bool) {
         let mut checks = 0;
-        while !self.database.is_migrated() {
+        while !self.is_done() {
             thread::sleep(CHECK_EVERY);
             if !is_member() {
                 return;
@@ -64,19 +73,22 @@ impl Migration {
     /// Whether the store is migrated. The lock is a write, so a migration counts only once the
     /// standby has it.
     fn check(&mut self) -> Result<bool, Trouble> {
-        let sql = format!(
-            "SELECT {{s}}.durable($1) FROM {{s}}.meta WHERE EXISTS ({IS_MIGRATED}) FOR KEY SHARE"
-        );
+        let sql =
+            format!("SELECT {}, {{s}}.durable($1) FROM {{s}}.meta FOR KEY SHARE", Layout::SQL);
         let args = [arg(&self.database.settings().accept_unreplicated)];
         self.link.follow_primary();
-        if !self.link.query(&sql, &args, Wait::up_to(ANSWER_WITHIN))?.is_empty() {
-            self.database.set_migrated();
+        let wait = Wait::up_to(ANSWER_WITHIN);
+        let unconfirmed = self.link.query(&format!("SELECT {}", Layout::SQL), &[], wait)?;
+        if unconfirmed.iter().any(|row| Layout::of(row, 0) > self.database.layout()) {
+            for row in self.link.query(&sql, &args, wait)? {
+                self.database.raise_layout(Layout::of(&row, 0));
+            }
         }
-        Ok(self.database.is_migrated())
+        Ok(self.is_done())
     }
 
     fn migrate(&mut self) -> Result<(), Trouble> {
-        if self.database.is_migrated() || self.check()? {
+        if self.is_done() || self.check()? {
             return Ok(());
         }
         let wait = Wait::up_to(ANSWER_WITHIN);
@@ -89,7 +101,7 @@ impl Migration {
         let accept = self.database.settings().accept_unreplicated;
         let script = format!("SELECT {{s}}.durable({accept});\n{}", MIGRATION_FILES.join("\n"));
         self.link.script(&script, wait)?;
-        self.database.set_migrated();
+        self.database.raise_layout(Layout::Generations);
         tracing::info!(store = self.database.location(), "the store is migrated");
         Ok(())
     }

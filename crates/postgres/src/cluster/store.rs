@@ -128,7 +128,7 @@ impl Store {
             let shared = Arc::downgrade(&self.0);
             self.spawn("member", Box::new(move || keep_listed(&shared)))?;
             // It may wait for the standby, which must not delay the announcements.
-            if !database.is_migrated() {
+            if !migration.is_done() {
                 let shared = Arc::downgrade(&self.0);
                 let is_member = move || {
                     shared.upgrade().is_some_and(|it| it.membership.lock().member.is_some())

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The tables of logs. `begin_restore` empties `partition` and `batch` itself, and the rows of
-/// `stream_label` go with their streams.
+/// `stream_label` go with their streams. A restore writes nothing to `finished`.
 const LOG_TABLES: [&str; 5] = ["record", "stream", "age", "held", "lane"];
 /// How long it may take to remove what an unfinished restore has left.
 const EMPTY_WITHIN: Duration = Duration::from_secs(3_600);

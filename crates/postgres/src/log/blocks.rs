@@ -103,7 +103,8 @@ impl StoreLog {
             return Ok(());
         }
         self.ahead.forget_all();
-        self.writer.confirm()
+        self.forget_pruned();
+        self.confirm_layout()
     }
 
     /// The positions of the records are in the range, which may have those of other shares, too.
@@ -112,6 +113,7 @@ impl StoreLog {
         batch: &Batch,
         now_ms: u64,
     ) -> Result<Range<Position>, LogError> {
+        self.follow_moves()?;
         let (tenure, before) = (self.writer.tenure(), self.writer.reached());
         let own = tenure.blocks();
         if batch.changes().iter().any(|change| !own.holds(&change.stream)) {
@@ -123,9 +125,10 @@ impl StoreLog {
         let changes = self.changes(batch, 0, now_ms);
         let places = self.shared.as_mut().map(|shared| std::mem::take(&mut shared.places));
         let places = places.unwrap_or_default().of(batch);
-        let args = [&changes.args()[..], &places.args()].concat();
+        let (function, mut args) = changes.shared_call();
+        args.extend(places.args());
         let reached = Reached { stamp: now_ms, ..before };
-        let call = format!("{{s}}.add_shared_records({})", placeholders(1, args.len()));
+        let call = format!("{{s}}.{function}({})", placeholders(1, args.len()));
         let row = self.write_reading_ahead(reached, &call, &args)?;
         let (first, last) = match row.get::<_, Option<Vec<i64>>>(0).as_deref() {
             Some(&[first, last]) => (first.cast_unsigned(), last.cast_unsigned()),
@@ -138,18 +141,14 @@ impl StoreLog {
     /// The first and the last position of the batch that an attempt without an answer has written.
     /// Records before a snapshot are not stored, so the snapshot stands for them.
     fn positions_of(&mut self, batch: &Batch) -> Result<(Position, Position), LogError> {
-        let sql = "SELECT z.last_position, r.position, r.version, r.at_ms, r.body \
-            FROM {s}.stream a, {s}.stream z, LATERAL ( \
-                SELECT * FROM {s}.record WHERE stream = a.id \
-                    AND version >= greatest(a.first_version, a.last_version - $4 + 1) \
-                ORDER BY version LIMIT 1 \
-            ) AS r WHERE a.kind = $1 AND a.name = $2 AND z.kind = $1 AND z.name = $3";
-        let (kind, changes) = (self.kind, batch.changes());
-        let [first, last] = [0, changes.len() - 1].map(|at| changes[at].stream.as_bytes());
-        let count = capped(changes[0].records.len());
-        let row = self.ask(sql, &[arg(&kind), arg(&first), arg(&last), arg(&count)])?.pop();
-        let row = row.ok_or_else(|| self.rows.damaged("its last batch has no records".into()))?;
-        Ok((self.rows.entries(&row, 1)?[0].position, number(&row, 0)))
+        let changes = batch.changes();
+        let names = [0, changes.len() - 1].map(|at| &*changes[at].stream);
+        let pages =
+            self.pages(&names, 0, usize::MAX)?.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let first = pages[0].get(pages[0].len().saturating_sub(changes[0].records.len()));
+        let positions =
+            first.zip(pages[1].last()).map(|(first, last)| (first.position, last.position));
+        positions.ok_or_else(|| self.rows.damaged("its last batch has no records".into()))
     }
 
     fn saw(&mut self, position: Position) {

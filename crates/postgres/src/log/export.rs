@@ -12,6 +12,7 @@ use super::rows::{self, Rows, number};
 use crate::{
     args::arg,
     reader::{Reader, Snapshot},
+    schema::Layout,
 };
 
 /// About so many bytes are fetched at once, as far as the rows before tell.
@@ -25,10 +26,15 @@ const CURSOR: &str = "DECLARE records NO SCROLL CURSOR FOR \
     FROM {s}.stream s LEFT JOIN LATERAL ( \
         SELECT * FROM {s}.record r WHERE r.stream = s.id ORDER BY r.version OFFSET 0 \
     ) AS r ON true WHERE s.kind = $1";
+/// The rest of the cursor, in a store that has this table.
+const FINISHED: &str = " UNION ALL SELECT name, state, label, mark, false, false, first_position, \
+        last_position, last_version, changed_at_ms, last_position, last_version, changed_at_ms, \
+        bundle FROM {s}.finished WHERE kind + 0 = $1";
 /// From the statistics, since counting would take as long as a good part of the export.
-const ESTIMATE: &str = "SELECT coalesce(sum(greatest(c.reltuples, 0)), 0)::bigint \
+const ESTIMATE: &str = "SELECT coalesce(sum(greatest(c.reltuples, 0) \
+        * CASE c.relname WHEN 'finished' THEN 4 ELSE 1 END), 0)::bigint \
     FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
-    WHERE n.nspname = $1 AND c.relname IN ('stream', 'record')";
+    WHERE n.nspname = $1 AND c.relname IN ('stream', 'record', 'finished')";
 
 /// The last position and the last epoch of all shares, and their time of keys. A restore goes on
 /// from there.
@@ -71,7 +77,9 @@ impl Exporting {
         let later = |note: AgeNote| AgeNote { open_ms: note.open_ms + later_ms, ..note };
         items.extend(ages.iter().map(rows::age).map(later).map(LogItem::Age));
         items.extend(rows.names(&held)?.into_iter().map(LogItem::Held));
-        snapshot.query(CURSOR, &args)?;
+        let layout = snapshot.query(&format!("SELECT {}", Layout::SQL), &[])?;
+        let has_finished = layout.iter().any(|row| Layout::of(row, 0) == Layout::Generations);
+        snapshot.query(&[CURSOR, if has_finished { FINISHED } else { "" }].concat(), &args)?;
         Ok(Self {
             snapshot: Some(snapshot),
             rows,

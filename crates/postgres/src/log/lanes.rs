@@ -19,7 +19,7 @@ const FILL_AT_ONCE: usize = 4_096;
 #[derive(Default)]
 pub(super) struct Places(HashMap<Arc<str>, Vec<Queued>>);
 
-/// The last arrays that `add_shared_records` takes.
+/// The last arrays that `write_shared_changes` takes.
 #[derive(Default)]
 pub(super) struct Columns {
     laned: Vec<i32>,

@@ -11,14 +11,18 @@ use handfast_log::{
 };
 use tokio_postgres::Row;
 
+use self::queries::{ANY_NAME, BY_NAME, END_OF_WALK, MARKS, Query, SCAN};
 use super::{
     export::Exporting,
     rows::{self, Rows, number},
 };
 use crate::{
-    args::{arg, capped},
+    args::{Arg, arg, capped},
     reader::Reader,
+    schema::Layout,
 };
+
+mod queries;
 
 /// Bytes have no function that splits them. Their escaped form is ASCII, with the same spaces.
 const COUNT_OPEN: &str = "SELECT decode(word, 'escape') AS label, count(*) \
@@ -26,47 +30,18 @@ const COUNT_OPEN: &str = "SELECT decode(word, 'escape') AS label, count(*) \
         unnest(string_to_array(encode(s.label, 'escape') COLLATE \"C\", ' ')) AS word \
     WHERE starts_with(word, encode($2, 'escape')) GROUP BY word";
 
-/// The sum keeps the indexes out of the plan: reading the table in its order is quicker.
-const SCAN: &str = "SELECT name, state, label, is_open, changed_at_ms, last_position \
-    FROM {s}.stream WHERE kind + 0 = $1 AND last_position + 0 < $2 AND (is_open OR NOT $4) \
-        AND (cardinality($5) = 0 OR state = ANY ($5)) \
-        AND ($6 = '' OR position($6 IN label) > 0 \
-            AND position(' '::bytea || $6 || ' '::bytea IN ' '::bytea || label || ' '::bytea) > 0) \
-        AND ($7 = '' OR position($7 IN label) > 0 \
-            AND position(' '::bytea || $7 IN ' '::bytea || label) > 0) \
-        AND ($8 = '' OR substring(name FOR length($8)) = $8) \
-    ORDER BY last_position + 0 DESC LIMIT $3";
-
-/// The name at which a page by names stops looking.
-const END_OF_WALK: &str = "SELECT name FROM {s}.stream WHERE kind = $1 AND name >= $2 \
-    AND name < $3 ORDER BY name DESC OFFSET $4 LIMIT 1";
-
-/// The subquery's `OFFSET` keeps the filters from choosing another index than that of names.
-const BY_NAME: &str = "SELECT name, state, label, is_open, changed_at_ms, last_position FROM ( \
-        SELECT * FROM {s}.stream WHERE kind = $1 AND name >= $2 AND name < $3 \
-        ORDER BY name DESC OFFSET 0) AS walk \
-    WHERE changed_at_ms >= $5 AND (is_open OR NOT $6) \
-        AND (cardinality($7) = 0 OR state = ANY ($7)) \
-        AND position($8 IN ' '::bytea || label || ' '::bytea) > 0 \
-        AND position($9 IN ' '::bytea || label) > 0 \
-    ORDER BY name DESC LIMIT $4";
-
-/// A page of marks in one row, because a row for each stream would take ten times the memory. Pages
-/// go by name, which a stream keeps when it changes between two of them.
-const MARKS: &str = "SELECT array_agg(name), array_agg(coalesce(mark, '')) FROM ( \
-    SELECT name, mark FROM {s}.stream WHERE kind = $1 AND name >= $2 \
-    ORDER BY name LIMIT $3) AS page";
-
-/// The first name from a prefix on. The order makes every plan use the index of names.
-const NEXT_NAME: &str =
-    "SELECT name FROM {s}.stream WHERE kind = $1 AND name >= $2 ORDER BY name LIMIT 1";
-
 /// The streams in a page of marks.
 const MARKS_PAGE: u64 = 16_384;
 
 /// The streams of all logs, as the planner estimates them. A count would be a scan itself.
-const STREAMS: &str = "SELECT reltuples::bigint FROM pg_catalog.pg_class \
-    WHERE oid = '{s}.stream'::regclass";
+const STREAMS: &str = "SELECT sum(greatest(reltuples, 0))::bigint FROM pg_catalog.pg_class \
+    WHERE oid IN (to_regclass('{s}.stream'), to_regclass('{s}.finished'))";
+
+/// Is above all names, since UTF-8 does not have this byte.
+const ABOVE_NAMES: u8 = 0xFF;
+
+/// [`Reader::read`] or [`Reader::read_settled`].
+type Read = fn(&Reader, &str, &[Arg<'_>]) -> Result<Vec<Row>, LogError>;
 
 /// The names or the marks in a page of [`MARKS`].
 fn column(page: &[Row], at: usize) -> Vec<&[u8]> {
@@ -86,6 +61,28 @@ impl Lists {
         Self { reader, kind, rows, scans: OneAtATime::default(), visits: OneAtATime::default() }
     }
 
+    /// Reads with the query's text for the store's layout.
+    fn query(&self, read: Read, query: &Query, args: &[Arg<'_>]) -> Result<Vec<Row>, LogError> {
+        let is_current = || self.reader.tenure().database().layout() == Layout::Generations;
+        if !is_current() {
+            let rows = read(&self.reader, query.unmigrated, args)?;
+            // Only a check afterwards proves that no stream had moved out of its sight.
+            if !is_current() && !self.may_others_move_streams()? {
+                return Ok(rows);
+            }
+        }
+        read(&self.reader, query.current, args)
+    }
+
+    /// Other shares may learn of a migration before this node does.
+    fn may_others_move_streams(&self) -> Result<bool, LogError> {
+        if !self.reader.has_others() {
+            return Ok(false);
+        }
+        let rows = self.reader.read(&format!("SELECT {}", Layout::SQL), &[])?;
+        Ok(rows.iter().any(|row| Layout::of(row, 0) == Layout::Generations))
+    }
+
     fn is_too_long(&self) -> Result<bool, LogError> {
         let rows = self.reader.read(STREAMS, &[])?;
         Ok(rows.first().is_none_or(|row| row.get::<_, i64>(0) > capped(SCAN_MAX)))
@@ -93,16 +90,15 @@ impl Lists {
 
     /// Gives pages of names and marks to `take` while it wants more. Returns whether it got all.
     fn read_marks(&self, take: impl Fn(Vec<Row>) -> bool) -> Result<bool, LogError> {
-        let (mut from, most) = (Vec::new(), capped(MARKS_PAGE));
+        let (mut below, most) = (vec![ABOVE_NAMES], capped(MARKS_PAGE));
         for _ in 0..=SCAN_MAX / MARKS_PAGE {
-            let args = [arg(&self.kind), arg(&from), arg(&most)];
-            let page = self.reader.read_settled(MARKS, &args)?;
+            let args = [arg(&self.kind), arg(&below), arg(&most)];
+            let page = self.query(Reader::read_settled, &MARKS, &args)?;
             let names = column(&page, 0);
-            let last = names.iter().max().filter(|_| names.len() as u64 == MARKS_PAGE);
-            // The first name after it.
-            let next = last.map(|last| [last, &[0][..]].concat());
+            let last = names.iter().min().filter(|_| names.len() as u64 == MARKS_PAGE);
+            let next = last.map(|last| last.to_vec());
             match (take(page), next) {
-                (true, Some(next)) => from = next,
+                (true, Some(next)) => below = next,
                 (is_taken, _) => return Ok(is_taken),
             }
         }
@@ -181,7 +177,8 @@ impl LogReader for Lists {
         let (least, below) = (least.as_bytes(), below.as_bytes());
         let offset = capped(WALK_MAX - 1);
         let args = [arg(&self.kind), arg(&least), arg(&below), arg(&offset)];
-        let lowest = self.rows.names(&self.reader.read_settled(END_OF_WALK, &args)?)?.pop_first();
+        let lowest =
+            self.rows.names(&self.query(Reader::read_settled, &END_OF_WALK, &args)?)?.pop_first();
         let from = lowest.as_deref().map_or(least, str::as_bytes);
         let (most, since_ms) = (capped(filter.limit), capped(query.since_ms));
         let states: Vec<_> = filter.states.iter().map(String::as_bytes).collect();
@@ -199,7 +196,7 @@ impl LogReader for Lists {
             arg(&word),
             arg(&start),
         ];
-        let rows = self.reader.read_settled(BY_NAME, &args)?;
+        let rows = self.query(Reader::read_settled, &BY_NAME, &args)?;
         let lines = rows.iter().map(|row| line(&self.rows, row)).collect::<Result<_, _>>()?;
         Ok(query.page_of_walk(lines, lowest))
     }
@@ -216,8 +213,10 @@ impl LogReader for Lists {
     }
 
     fn has_prefix(&self, prefix: &str) -> Result<bool, LogError> {
-        let rows = self.reader.read(NEXT_NAME, &[arg(&self.kind), arg(&prefix.as_bytes())])?;
-        Ok(rows.iter().any(|row| row.get::<_, &[u8]>(0).starts_with(prefix.as_bytes())))
+        let prefix = prefix.as_bytes();
+        let below = [prefix, &[ABOVE_NAMES]].concat();
+        let args = [arg(&self.kind), arg(&prefix), arg(&below)];
+        Ok(!self.query(Reader::read, &ANY_NAME, &args)?.is_empty())
     }
 
     fn scan(&self, query: &ListQuery) -> Result<Option<Page>, LogError> {
@@ -242,7 +241,8 @@ impl LogReader for Lists {
         // No word is empty or has a space.
         let is_no_word =
             query.label.as_deref() == Some("") || [word, start].concat().contains(&b' ');
-        let rows = if is_no_word { Vec::new() } else { self.reader.read_settled(SCAN, &args)? };
+        let rows =
+            if is_no_word { Vec::new() } else { self.query(Reader::read_settled, &SCAN, &args)? };
         let lines = rows.iter().map(|row| line(&self.rows, row)).collect::<Result<Vec<_>, _>>()?;
         let last = lines.last().filter(|_| lines.len() == query.limit);
         Ok(Some(Page { next: last.map(|line| line.last_position), lines }))

@@ -24,11 +24,16 @@ const ALONG_MAX: usize = 1_024;
 /// Most streams that are remembered as absent.
 const ABSENT_MAX: usize = 16_384;
 
+/// Most streams that are remembered as open.
+const OPEN_MAX: usize = 16_384;
+
 /// The announced streams, and what was read of them.
 #[derive(Default)]
 pub(super) struct ReadAhead {
     announced: BTreeSet<Arc<str>>,
     absent: HashSet<Arc<str>>,
+    /// Streams that were open after this log's last change of them.
+    open: HashSet<Arc<str>>,
     /// All records of streams that exist. They are kept until the next write.
     pages: HashMap<Arc<str>, Vec<Entry>>,
 }
@@ -46,11 +51,24 @@ impl ReadAhead {
         }
     }
 
+    /// False saves the store a search of all generations.
+    pub(super) fn may_be_finished(&self, stream: &str) -> bool {
+        !self.absent.contains(stream) && !self.open.contains(stream)
+    }
+
     /// Must come before the batch is sent. Its statement would find a new stream absent.
-    pub(super) fn forget_streams_of(&mut self, batch: &Batch) {
+    pub(super) fn note_batch(&mut self, batch: &Batch) {
+        if self.open.len() >= OPEN_MAX {
+            self.open.clear();
+        }
         for change in batch.changes() {
             self.announced.remove(&change.stream);
             self.absent.remove(&change.stream);
+            if change.open {
+                self.open.insert(Arc::clone(&change.stream));
+            } else {
+                self.open.remove(&change.stream);
+            }
         }
     }
 
@@ -60,6 +78,7 @@ impl ReadAhead {
 
     pub(super) fn forget_all(&mut self) {
         self.absent.clear();
+        self.open.clear();
         self.pages.clear();
     }
 

@@ -12,7 +12,10 @@ use handfast_log::{
 use handfast_storage::{LogName, Part};
 use tokio_postgres::Row;
 
-use super::packs::{self, Unpacked};
+use super::{
+    bundles::{self, RecordRow},
+    packs::{self, Unpacked},
+};
 
 pub(super) const HEAD: &str = "SELECT m.cluster, p.log_id, p.secret, b.position, b.open_ms, \
     p.loss_epoch, p.loss_position, p.is_importing FROM {s}.meta m, {s}.partition p, \
@@ -29,6 +32,22 @@ pub(super) fn number(row: &Row, column: usize) -> u64 {
 /// Reads a row of [`AGES`].
 pub(super) fn age(row: &Row) -> AgeNote {
     AgeNote { open_ms: number(row, 0), position: number(row, 1) }
+}
+
+/// The records of a row, in order. `None` if it is damaged.
+fn decode(row: RecordRow<'_>, last_version: u64) -> Option<Vec<Entry>> {
+    let mut entries = Vec::new();
+    for RecordRow { position: last_position, at_ms, body } in bundles::split(row)? {
+        let Unpacked { records, positions } = packs::unpack(body)?;
+        let before = last_position.checked_sub(records.len() as u64)?;
+        for (index, body) in records.into_iter().enumerate() {
+            let position = positions.get(index).copied().unwrap_or(before + index as u64 + 1);
+            entries.push(Entry { position, version: 0, at_ms, body });
+        }
+    }
+    let before = last_version.checked_sub(entries.len() as u64)?;
+    entries.iter_mut().zip(before + 1..).for_each(|(entry, version)| entry.version = version);
+    Some(entries)
 }
 
 /// Reads the rows of one log, which its errors name.
@@ -61,21 +80,13 @@ impl Rows {
     /// The records of a row, at least one. From this column on, the row has the position and the
     /// version of its last record, its time and its body.
     pub(super) fn entries(&self, row: &Row, from: usize) -> Result<Vec<Entry>, LogError> {
-        let [last_position, last_version, at_ms] = [0, 1, 2].map(|at| number(row, from + at));
-        let has_numbers =
-            |it: &Unpacked| it.records.len() as u64 <= last_version.min(last_position);
-        let Some(unpacked) = packs::unpack(row.get(from + 3)).filter(has_numbers) else {
-            let what = format!("the record at position {last_position} cannot be decoded");
-            return Err(LogError::DamagedStream { file: self.0.clone(), what });
-        };
-        let Unpacked { records, positions } = unpacked;
-        let last_index = records.len() - 1;
-        let entry = |(index, body): (usize, String)| {
-            let following = (last_index - index) as u64;
-            let position = positions.get(index).copied().unwrap_or(last_position - following);
-            Entry { position, version: last_version - following, at_ms, body }
-        };
-        Ok(records.into_iter().enumerate().map(entry).collect())
+        let [position, last_version, at_ms] = [0, 1, 2].map(|at| number(row, from + at));
+        decode(RecordRow { position, at_ms, body: row.get(from + 3) }, last_version).ok_or_else(
+            || {
+                let what = format!("the record at position {position} cannot be decoded");
+                LogError::DamagedStream { file: self.0.clone(), what }
+            },
+        )
     }
 
     /// Reads the answer to [`HEAD`].

@@ -30,8 +30,8 @@ CREATE INDEX stream_kept ON {s}.stream (kind, last_position) WHERE NOT is_open A
 CREATE INDEX stream_closed ON {s}.stream (kind, last_position) WHERE NOT is_open AND NOT is_kept;
 CREATE INDEX stream_mark ON {s}.stream (mark) WHERE mark IS NOT NULL;
 
--- By the stream's id, so that new records go to the end of the index. The body is one record, or a
--- pack of several; the version and the position are those of its last record.
+-- By the stream's id, so that new records go to the end of the index. The body is one record, a pack
+-- of several, or a bundle of such rows; the version and the position are those of its last record.
 CREATE TABLE {s}.record (
     stream bigint NOT NULL,
     version bigint NOT NULL,
@@ -56,58 +56,6 @@ CREATE TABLE {s}.held (
     PRIMARY KEY (kind, name)
 );
 
--- The content of a batch. The first arrays have an element for each change, in the order of their
--- positions. The last three have one for each row of records: its change, from 1, and how many
--- records of that change follow it. Of a change with a snapshot, only the snapshot is sent.
-CREATE FUNCTION {s}.add_records(
-    _kind smallint, _at_ms bigint, snapshots bytea[],
-    names bytea[], slots integer[], states bytea[], labels bytea[], marks bytea[],
-    opens boolean[], keeps boolean[], cuts boolean[], counts bigint[], lasts bigint[],
-    changes integer[], followers bigint[], bodies bytea[]
-) RETURNS void LANGUAGE plpgsql
-SET enable_seqscan = off SET enable_bitmapscan = off SET enable_hashjoin = off
-SET enable_mergejoin = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
-DECLARE
-    ids bigint[];
-    versions bigint[];
-    _name bytea;
-    cut record;
-BEGIN
-    FOREACH _name IN ARRAY snapshots LOOP
-        SELECT id, first_version INTO cut FROM {s}.stream WHERE kind = _kind AND name = _name;
-        DELETE FROM {s}.record WHERE stream = cut.id AND version >= cut.first_version;
-    END LOOP;
-    WITH written AS (
-        INSERT INTO {s}.stream AS was (
-            kind, name, slot, state, label, mark, is_open, is_kept, changed_at_ms,
-            last_position, last_version, first_position, first_version
-        )
-        SELECT _kind, c.name, c.slot, c.state, c.label, c.mark, c.is_open, c.is_kept, _at_ms,
-            c.last, c.count,
-            CASE WHEN c.is_cut THEN c.last ELSE c.last - c.count + 1 END,
-            CASE WHEN c.is_cut THEN c.count ELSE 1 END
-        FROM unnest(names, slots, states, labels, marks, opens, keeps, cuts, counts, lasts)
-            AS c (name, slot, state, label, mark, is_open, is_kept, is_cut, count, last)
-        ON CONFLICT (kind, name) DO UPDATE SET
-            state = excluded.state, label = excluded.label, is_open = excluded.is_open,
-            is_kept = excluded.is_kept, changed_at_ms = excluded.changed_at_ms,
-            last_position = excluded.last_position,
-            last_version = was.last_version + excluded.last_version,
-            first_position = CASE WHEN was.name IN (SELECT unnest(snapshots))
-                THEN excluded.last_position ELSE was.first_position END,
-            first_version = CASE WHEN was.name IN (SELECT unnest(snapshots))
-                THEN was.last_version + excluded.last_version ELSE was.first_version END
-        RETURNING id, last_position, last_version
-    )
-    SELECT array_agg(id), array_agg(last_version) INTO ids, versions
-        FROM (SELECT * FROM written ORDER BY last_position) AS ordered;
-    -- Subscripts, since a join that was planned for ten rows takes quadratic time.
-    INSERT INTO {s}.record (stream, version, position, at_ms, body)
-        SELECT ids[r.change], versions[r.change] - r.following, lasts[r.change] - r.following,
-            _at_ms, r.body
-        FROM unnest(changes, followers, bodies) AS r (change, following, body);
-END $$;
-
 -- Forgets the notes before `from_ms`, and adds one unless `_open_ms` is null.
 CREATE FUNCTION {s}.note_age(_partition smallint, from_ms bigint, _open_ms bigint, _position bigint)
 RETURNS void LANGUAGE sql AS $$
@@ -122,54 +70,6 @@ $$;
 CREATE FUNCTION {s}.release_stream(_kind smallint, _name bytea) RETURNS void LANGUAGE sql AS $$
     DELETE FROM {s}.held WHERE kind = _kind AND name = _name
 $$;
-
--- A page of each stream that exists, after a version. `place` is that of its name, from 1. A stream
--- without such records has one row, with nulls.
-CREATE FUNCTION {s}.pages(_kind smallint, names bytea[], after bigint, most bigint)
-RETURNS TABLE (
-    place bigint, first_version bigint, last_version bigint,
-    "position" bigint, version bigint, at_ms bigint, body bytea
-) LANGUAGE plpgsql STABLE
-SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan
-SET jit = off AS $$
-BEGIN
-    RETURN QUERY
-        SELECT n.place, s.first_version, s.last_version, r.position, r.version, r.at_ms, r.body
-        FROM unnest(names) WITH ORDINALITY AS n (name, place)
-        CROSS JOIN LATERAL (
-            SELECT * FROM {s}.stream s WHERE s.kind = _kind AND s.name = n.name LIMIT 1
-        ) AS s
-        LEFT JOIN LATERAL (
-            SELECT * FROM {s}.record r
-            WHERE r.stream = s.id AND r.version > greatest(after, s.first_version - 1)
-            ORDER BY r.version LIMIT most
-        ) AS r ON true;
-END $$;
-
--- It looks at every stream that has changed since, so it is quick only near the end.
-CREATE FUNCTION {s}.tail(_kind smallint, after bigint, most bigint)
-RETURNS TABLE (name bytea, "position" bigint, version bigint, at_ms bigint, body bytea)
-LANGUAGE plpgsql STABLE
-SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off AS $$
-BEGIN
-    RETURN QUERY
-        SELECT s.name, r.position, r.version, r.at_ms, r.body
-        FROM (
-            (SELECT * FROM {s}.stream WHERE kind = _kind AND last_position > after
-                AND is_open ORDER BY last_position)
-            UNION ALL (SELECT * FROM {s}.stream WHERE kind = _kind AND last_position > after
-                AND NOT is_open AND is_kept ORDER BY last_position)
-            UNION ALL (SELECT * FROM {s}.stream WHERE kind = _kind AND last_position > after
-                AND NOT is_open AND NOT is_kept ORDER BY last_position)
-        ) AS s
-        CROSS JOIN LATERAL (
-            SELECT * FROM {s}.record r
-            WHERE r.stream = s.id AND r.version > s.last_version - (s.last_position - after)
-                AND r.position > after
-            ORDER BY r.version LIMIT most
-        ) AS r
-        ORDER BY r.position LIMIT most;
-END $$;
 
 CREATE FUNCTION {s}.open_streams(_kind smallint) RETURNS TABLE (name bytea, label bytea)
 LANGUAGE plpgsql STABLE
@@ -186,79 +86,4 @@ BEGIN
     RETURN QUERY SELECT name FROM {s}.stream
         WHERE kind = _kind AND NOT is_open AND NOT is_kept AND last_position <= up_to
         ORDER BY last_position LIMIT most;
-END $$;
-
-CREATE FUNCTION {s}.marked(_kind smallint, _mark bytea) RETURNS SETOF bytea LANGUAGE plpgsql STABLE
-SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan
-SET jit = off AS $$
-BEGIN
-    -- The sum keeps the primary key out of the plan.
-    RETURN QUERY SELECT name FROM {s}.stream WHERE mark = _mark AND kind + 0 = _kind LIMIT 1;
-END $$;
-
--- A page of a list, the last changed first. `word` is searched for in the label with a space at
--- both ends. A page that has looked at `walk` streams and is not full ends with a nameless row.
-CREATE FUNCTION {s}.list(
-    _kind smallint, before bigint, most bigint, walk bigint, only_open boolean,
-    states bytea[], word bytea, word_start bytea, prefix bytea
-) RETURNS TABLE (
-    name bytea, state bytea, label bytea, is_open boolean,
-    changed_at_ms bigint, last_position bigint
-) LANGUAGE plpgsql STABLE
-SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off AS $$
-DECLARE
-    -- No UTF-8 has this byte.
-    prefix_end bytea := prefix || decode('ff', 'hex');
-    newest refcursor;
-    line record;
-    seen bigint := 0;
-    found_lines bigint := 0;
-BEGIN
-    IF only_open THEN
-        walk := NULL;
-        OPEN newest NO SCROLL FOR SELECT * FROM {s}.stream s
-            WHERE s.kind = _kind AND s.is_open AND s.last_position < before
-            ORDER BY s.last_position DESC;
-    ELSIF length(prefix) > 0 AND walk > (
-        SELECT count(*) FROM (
-            SELECT FROM {s}.stream s
-            WHERE s.kind = _kind AND s.name >= prefix AND s.name < prefix_end LIMIT walk
-        ) AS few
-    ) THEN
-        OPEN newest NO SCROLL FOR SELECT * FROM {s}.stream s
-            WHERE s.kind = _kind AND s.name >= prefix AND s.name < prefix_end
-                AND s.last_position < before
-            ORDER BY s.last_position DESC;
-    ELSE
-        OPEN newest NO SCROLL FOR SELECT * FROM (
-            (SELECT * FROM {s}.stream s WHERE s.kind = _kind AND s.last_position < before
-                AND s.is_open ORDER BY s.last_position DESC)
-            UNION ALL (SELECT * FROM {s}.stream s WHERE s.kind = _kind AND s.last_position < before
-                AND NOT s.is_open AND s.is_kept ORDER BY s.last_position DESC)
-            UNION ALL (SELECT * FROM {s}.stream s WHERE s.kind = _kind AND s.last_position < before
-                AND NOT s.is_open AND NOT s.is_kept ORDER BY s.last_position DESC)
-        ) AS s ORDER BY s.last_position DESC;
-    END IF;
-    WHILE found_lines < most LOOP
-        FETCH newest INTO line;
-        EXIT WHEN NOT FOUND;
-        seen := seen + 1;
-        last_position := line.last_position;
-        IF (cardinality(states) = 0 OR line.state = ANY (states))
-            AND line.name >= prefix AND line.name < prefix_end
-            AND position(word IN ' '::bytea || line.label || ' '::bytea) > 0
-            AND position(word_start IN ' '::bytea || line.label) > 0
-        THEN
-            name := line.name; state := line.state; label := line.label;
-            is_open := line.is_open; changed_at_ms := line.changed_at_ms;
-            found_lines := found_lines + 1;
-            RETURN NEXT;
-        END IF;
-        IF seen >= walk AND found_lines < most THEN
-            name := NULL;
-            RETURN NEXT;
-            EXIT;
-        END IF;
-    END LOOP;
-    CLOSE newest;
 END $$;

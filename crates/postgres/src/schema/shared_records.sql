@@ -1,5 +1,5 @@
--- The append of a share. A migration replaces the function of 0.4.0, which knows no packs. In a
--- store that is not spread, nothing calls it.
+-- The append of a share in a store that is spread before it is migrated. It replaces the function of
+-- 0.4.0, which knows no packs.
 
 -- As `add_records`, but it takes the positions: `ends` counts the records up to each change's last.
 -- `laned` has the changes that set their stream's places in lanes, `place_ends` counts their places,

@@ -34,7 +34,8 @@ fn the_log_passes_the_suite() {
             beds.push(Rc::new(Bed::new()));
         }
         let bed = beds.iter().find(|bed| Rc::strong_count(bed) == 1).unwrap();
-        let tables = ["record", "stream", "age", "held", "batch", "partition"];
+        let tables =
+            ["record", "stream", "finished", "finished_label", "age", "held", "batch", "partition"];
         let empty = tables.map(|table| format!("DELETE FROM {{s}}.{table}; ")).concat();
         run(&bed.0, &(empty + "UPDATE {s}.meta SET epoch_floor = 0; SELECT {s}.add_partitions()"));
         Box::new(Lent(Rc::clone(bed)))

@@ -1,22 +1,24 @@
-//! The migration of a store that 0.4.0 has made.
+//! The migration of a store that 0.4.0 or 0.5.0 has made.
 
 use std::{io::Write as _, process::Stdio};
 
 use handfast_core::{machine::Summary, share::Blocks};
-use handfast_log::{Batch, Change, ListQuery, LogError, NodeLog, transfer::Gap};
+use handfast_log::{
+    Batch, Change, ListQuery, LogError, NodeLog, by_name::NameQuery, transfer::Gap,
+};
 use handfast_postgres::{StoreSettings, StoreTarget, migration_sql};
 use handfast_storage::{LogName, Memory, Storage, Target as _};
 
 use super::{
     ADMIT_OLDER_NODES, Bed, assert_refused, put,
     refusals::Role,
-    shared_logs::closed,
+    shared_logs::{self, Holder, closed, names},
     shares::{holding, join, open_streams, write},
     until,
 };
 
 const WORD: &str = "!#ann=customer";
-const TOO_OLD: &str = "a version after 0.4.0, and this node has 0.4.0";
+const TOO_OLD: &str = "the tables of a later version, and this program has 0.";
 const LIST_OLD_NODE: &str =
     "INSERT INTO {s}.node VALUES ('old', 'there', '0.4.0', 2, now() + interval '1 hour')";
 const OLD_TAKE_OVER: &str = "SELECT {s}.take_over(true, format, id, \
@@ -27,9 +29,23 @@ const OLD_JOIN_SHARE: &str =
 const GRANTS: &str = "GRANT USAGE ON SCHEMA {s} TO {s}; \
     GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {s} TO {s}";
 
-fn unmigrated() -> Bed {
+/// A store as 0.5.0 has made it.
+fn released() -> Bed {
     let bed = Bed::new();
+    bed.sql(include_str!("store-0.5.0.sql"));
     bed.connect().unwrap();
+    bed
+}
+
+/// A statement of 0.4.0, as 0.5.0 sends it.
+fn as_released(sql: &str) -> String {
+    let sql = sql.replace("'0.4.0', 2, now", "'0.5.0', 3, now").replace("0.4.0", "0.5.0");
+    format!("SET LOCAL handfast.format_max = 3; {sql}")
+}
+
+/// A store as 0.4.0 has made it.
+fn unmigrated() -> Bed {
+    let bed = released();
     bed.sql(ADMIT_OLDER_NODES);
     bed.sql(
         "DROP TABLE {s}.stream_label; DROP FUNCTION {s}.label_words, {s}.index_labels, \
@@ -39,7 +55,7 @@ fn unmigrated() -> Bed {
 }
 
 fn is_migrated(bed: &Bed) -> bool {
-    bed.sql("SELECT to_regclass('{s}.stream_label') IS NOT NULL") == "t"
+    bed.sql("SELECT to_regclass('{s}.finished') IS NOT NULL") == "t"
 }
 
 #[track_caller]
@@ -82,7 +98,7 @@ fn the_last_upgraded_node_migrates_and_older_ones_stay_out() {
     finish_labelled(&mut *log);
     assert_eq!(log.open_streams().unwrap(), ["open".into()]);
     assert_eq!(log.prune(u64::MAX, 9).unwrap(), 1);
-    assert_eq!(bed.sql("SELECT count(*) FROM {s}.stream_label"), "0");
+    assert_eq!(bed.sql("SELECT count(*) FROM {s}.finished_label"), "0");
 
     assert_fails(&bed, LIST_OLD_NODE, TOO_OLD);
     assert_fails(&bed, OLD_TAKE_OVER, TOO_OLD);
@@ -132,9 +148,74 @@ fn records_are_packed_only_once_no_older_node_can_read_them() {
     bed.node("b");
     until(|| log.reader().is_migrated().then_some(()));
     log.append(&closed(&[("run", 3)]), 2).unwrap();
-    assert_eq!(bed.sql("SELECT version FROM {s}.record ORDER BY version"), "1\n2\n3\n6");
+    assert_eq!(bed.sql("SELECT last_version FROM {s}.finished"), "6");
     let read = log.read("run").unwrap();
     assert_eq!(Vec::from_iter(read.iter().map(|entry| entry.position)), [1, 2, 3, 4, 5, 6]);
+}
+
+#[test]
+fn runs_of_0_5_0_go_on_after_the_migration_and_its_programs_stay_out() {
+    let bed = released();
+    bed.sql(&as_released(LIST_OLD_NODE));
+    let node = bed.node("a");
+    let owned = node.take_now().unwrap();
+    let mut log = owned.take_log(LogName::Transactions).unwrap();
+    write(&mut *log, "open").unwrap();
+    log.append(&closed(&[("expiring", 2)]), 1).unwrap();
+    finish_labelled(&mut *log);
+    assert!(!is_migrated(&bed));
+
+    bed.sql("DELETE FROM {s}.node WHERE name = 'old'");
+    bed.node("b");
+    // The owner notices within a second, and writes as before until then.
+    until(|| {
+        log.append(&closed(&[("open", 1)]), 1).unwrap();
+        (bed.sql("SELECT count(*) FROM {s}.finished") == "1").then_some(())
+    });
+    finish_labelled(&mut *log);
+    assert_eq!(names(&*log), ["labelled", "open", "expiring"]);
+    assert_eq!(log.read("open").unwrap()[0].position, 1);
+    assert_eq!(log.read("labelled").unwrap().len(), 2);
+    assert_eq!(bed.sql("SELECT count(*) FROM {s}.stream_label"), "0");
+    assert_eq!((log.prune(u64::MAX, 2).unwrap(), names(&*log)), (2, vec!["labelled".into()]));
+
+    // A node that was paused, and a backup, which has no address.
+    let backup = OLD_TAKE_OVER.replace("'there'", "''");
+    for statement in [LIST_OLD_NODE, OLD_TAKE_OVER, &backup] {
+        assert_fails(&bed, &as_released(statement), TOO_OLD);
+    }
+    node.spread().unwrap();
+    assert_fails(&bed, &as_released(OLD_JOIN_SHARE), TOO_OLD);
+}
+
+#[test]
+fn a_node_that_has_not_noticed_the_migration_misses_no_finished_run() {
+    let bed = released();
+    bed.sql(&as_released(LIST_OLD_NODE));
+    let bed = shared_logs::spread(bed);
+    let node = bed.node("late");
+    let mut late = Holder::of(&node, &["b", "c"]);
+    late.log.append(&closed(&[("b", 1), ("c", 1)]), 1).unwrap();
+    // This ends its checks.
+    node.leave();
+    bed.sql("DELETE FROM {s}.node WHERE name = 'old'");
+    let early_node = bed.node("early");
+    until(|| is_migrated(&bed).then_some(()));
+    let mut early = Holder::of(&early_node, &["a"]);
+    early.log.append(&closed(&[("a", 1)]), 1).unwrap();
+
+    let reader = late.log.reader();
+    let filter = &ListQuery { limit: 9, ..ListQuery::default() };
+    let by_name = reader.list_by_name(NameQuery { filter, below: None, since_ms: 0 }).unwrap();
+    assert_eq!((by_name.lines.len(), reader.scan(filter).unwrap().unwrap().lines.len()), (3, 3));
+    assert!(reader.has_prefix("a").unwrap());
+    early.give("a", &late);
+    write(&mut *late.log, "a").unwrap();
+    assert_eq!(late.log.read("a").unwrap().len(), 2);
+
+    // A row from before the migration is removed only by the holder of its block.
+    late.give("c", &early);
+    assert_eq!((early.log.prune(9, 9).unwrap(), names(&*late.log).len()), (1, 2));
 }
 
 #[test]

@@ -25,15 +25,15 @@ use super::{
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Lists are refused while a heartbeat is late, which a busy machine must not cause.
-fn spread(bed: Bed) -> Bed {
+pub(super) fn spread(bed: Bed) -> Bed {
     let mut bed = shares::spread(bed);
     bed.settings.takeover_after = MINUTE;
     bed
 }
 
 /// A share with the blocks of some streams, and its log of transactions.
-struct Holder {
-    log: Box<dyn NodeLog>,
+pub(super) struct Holder {
+    pub log: Box<dyn NodeLog>,
     share: OwnedShare,
 }
 
@@ -42,13 +42,13 @@ fn blocks(streams: &[&str]) -> Blocks {
 }
 
 impl Holder {
-    fn of(node: &Store, streams: &[&str]) -> Self {
+    pub fn of(node: &Store, streams: &[&str]) -> Self {
         let share = join(node);
         assert_eq!(holding(&share).take(blocks(streams)).unwrap(), blocks(streams));
         Self { log: share.take_log(LogName::Transactions).unwrap(), share }
     }
 
-    fn give(&self, stream: &str, to: &Self) {
+    pub fn give(&self, stream: &str, to: &Self) {
         holding(&self.share).give(blocks(&[stream])).unwrap();
         holding(&to.share).take(blocks(&[stream])).unwrap();
     }
@@ -88,7 +88,7 @@ fn listed(log: &dyn NodeLog) -> Vec<(String, u64)> {
     page.lines.into_iter().map(|line| (line.name, line.last_position)).collect()
 }
 
-fn names(log: &dyn NodeLog) -> Vec<String> {
+pub(super) fn names(log: &dyn NodeLog) -> Vec<String> {
     listed(log).into_iter().map(|(name, _)| name).collect()
 }
 
@@ -126,7 +126,7 @@ fn positions_go_on_from_format_1_in_one_order_and_survive_a_lost_answer() {
     let mut one = Holder::of(&bed.node_at("one", &relay.url), &["a", "b"]);
     let mut two = Holder::of(&bed.node("two"), &["c"]);
     assert_eq!(write(&mut *two.log, "c").unwrap(), 6);
-    relay.plan("add_shared_records", Fault::LoseResponse);
+    relay.plan("write_shared_changes", Fault::LoseResponse);
     assert_eq!(one.log.append(&closed(&[("a", 2), ("b", 3)]), 1).unwrap(), 7..12);
     assert!(relay.has_happened());
     one.give("a", &two);
@@ -147,10 +147,10 @@ fn records_of_a_pack_keep_their_positions_if_other_shares_take_some_between() {
     bed.sql("ALTER SEQUENCE {s}.position_1 INCREMENT BY 3");
     let relay = Relay::to(&bed.settings.url);
     let mut one = Holder::of(&bed.node_at("one", &relay.url), &["a", "b"]);
-    relay.plan("add_shared_records", Fault::LoseResponse);
+    relay.plan("write_shared_changes", Fault::LoseResponse);
     assert_eq!(one.log.append(&closed(&[("a", 10), ("b", 1)]), 1).unwrap(), 3..34);
     assert!(relay.has_happened());
-    assert_eq!(bed.sql("SELECT count(*) FROM {s}.record"), "3");
+    assert_eq!(bed.sql("SELECT count(*) FROM {s}.finished"), "2");
     let read: Vec<_> = one.log.read("a").unwrap().iter().map(|entry| entry.position).collect();
     assert_eq!(read, [3, 6, 9, 12, 15, 18, 21, 24, 27, 30]);
     assert_eq!(one.log.read("b").unwrap()[0].position, 33);
@@ -194,11 +194,10 @@ fn a_stream_ages_by_the_owners_time_and_only_its_holder_prunes_it() {
     assert_eq!(two.log.prune(2, 10).unwrap(), 1);
     assert_eq!(names(&*ages), ["c", "b"]);
     // As if the block had left between the search and the removal.
-    let late = format!("SELECT {{s}}.remove_own_streams(1::smallint, {}, 9, ", two.share.epoch());
-    bed.sql(&(late + "ARRAY['b'::bytea])"));
+    bed.sql(&format!("SELECT {{s}}.remove_finished(1::smallint, {}, '{{2}}')", two.share.epoch()));
     assert_eq!(one.log.prune(2, 10).unwrap(), 1);
     assert_eq!(
-        (names(&*ages), &*bed.sql("SELECT count(*) FROM {s}.record")),
+        (names(&*ages), &*bed.sql("SELECT count(*) FROM {s}.finished")),
         (vec!["c".into()], "1")
     );
 }
@@ -314,4 +313,24 @@ fn a_list_waits_until_what_it_shows_is_replicated() {
     until(|| (bed.sql(waiting) != "0").then_some(()));
     configure("synchronous_standby_names = ''");
     assert_eq!(read().unwrap(), None);
+}
+
+#[test]
+fn a_stream_that_another_share_has_finished_goes_on_where_it_ended() {
+    let bed = spread(Bed::new());
+    let mut one = Holder::of(&bed.node("one"), &["a", "b"]);
+    let mut two = Holder::of(&bed.node("two"), &["c"]);
+    write(&mut *one.log, "a").unwrap();
+    two.log.append(&closed(&[("c", 1)]), 1).unwrap();
+    one.give("a", &two);
+    two.log.append(&closed(&[("a", 1)]), 1).unwrap();
+    two.give("a", &one);
+    write(&mut *one.log, "a").unwrap();
+    assert_eq!(one.log.read("a").unwrap().len(), 3);
+
+    one.log.append(&closed(&[("b", 1)]), 1).unwrap();
+    assert_eq!(one.log.prune(9, 9).unwrap(), 1);
+    two.give("c", &one);
+    assert_eq!(one.log.prune(9, 9).unwrap(), 1, "it is older than the last one that was pruned");
+    assert_eq!(names(&*one.log), ["a"]);
 }

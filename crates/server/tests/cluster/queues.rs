@@ -117,7 +117,9 @@ async fn nothing_is_queued_beside_a_node_that_could_not_read_it() {
          VALUES ('old', 'http://{}', '0.5.0', 3, now() + interval '1 hour')",
         crate::requests::nowhere()
     );
-    database.send(&[add]).await.unwrap();
+    // A store that this program has made would refuse the row.
+    let admit = format!("DROP FUNCTION {}.refuse_unmigrated_node CASCADE", store.schema);
+    database.send(&[admit, add]).await.unwrap();
     let node = store.node("new", &flags).await;
     apply_booking(&node).await;
     book(&node, "ann").await;
