@@ -60,6 +60,10 @@ pub struct Options {
     /// Leave out `handfast cluster spread`, so that the owner does all the work.
     #[arg(long)]
     no_spread: bool,
+    /// Let the nodes forget a finished transaction after so many seconds. Below a minute, that
+    /// takes a program with the feature `kill-points`.
+    #[arg(long, value_name = "SECONDS")]
+    retention: Option<u64>,
     /// This process is in the new network namespace.
     #[arg(long, hide = true, requires = "binary")]
     inside: bool,
@@ -92,7 +96,7 @@ pub fn run(options: &Options) -> Result<()> {
 
 fn build() -> Result<PathBuf> {
     let mut build = repo::cargo();
-    build.args(["build", "--package=handfast-cli"]);
+    build.args(["build", "--package=handfast-cli", "--features=kill-points"]);
     let show = |_, line: &str| eprintln!("{line}");
     if !follow(&mut build, &Interrupt::listen()?, BUILD_WITHIN, show)?.success() {
         return Err("handfast does not build".into());
@@ -108,7 +112,7 @@ fn soak(
     directory: &Path,
     interrupt: &Interrupt,
 ) -> Result<()> {
-    let load = Load::new(seed);
+    let load = Load::new(seed, options.retention.map(Duration::from_secs));
     let first = options.from.as_deref().unwrap_or(binary);
     let nodes = Nodes::start(world, &load, first, directory, interrupt)?;
     load.define_saga()?;

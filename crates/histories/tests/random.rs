@@ -41,6 +41,15 @@ enum Role {
     Keyed,
 }
 
+const ISOLATED: [(Level, Role); 6] = [
+    (Level::Serializable, Role::Keyed),
+    (Level::Serializable, Role::Keyed),
+    (Level::Serializable, Role::ReadsAndAppends),
+    (Level::Serializable, Role::ReadsAndAppends),
+    (Level::Serializable, Role::Reads),
+    (Level::Snapshot, Role::Reads),
+];
+
 /// Delays each commit a little, so that commits arrive in any order.
 fn delay_commits(relay: &Relay, seed: u64) {
     let random = Mutex::new(Random(seed));
@@ -54,19 +63,22 @@ fn delay_commits(relay: &Relay, seed: u64) {
 
 #[test]
 fn serializable_transactions_and_snapshots_have_no_cycle() {
-    survives_kills(&[
-        (Level::Serializable, Role::Keyed),
-        (Level::Serializable, Role::Keyed),
-        (Level::Serializable, Role::ReadsAndAppends),
-        (Level::Serializable, Role::ReadsAndAppends),
-        (Level::Serializable, Role::Reads),
-        (Level::Snapshot, Role::Reads),
-    ]);
+    let Some(world) = World::start(&RESOURCES) else { return };
+    survives_kills(&world, &ISOLATED);
+}
+
+#[test]
+fn isolated_transactions_have_no_cycle_on_a_store_that_forgets_them_meanwhile() {
+    let Some(world) = World::start_forgetful(&RESOURCES) else { return };
+    let history = survives_kills(&world, &ISOLATED);
+    let first = history.iter().find(|it| it.committed && !it.appends.is_empty()).unwrap();
+    until("its removal", || world.show(&first.name)["code"] == "no_such_transaction");
 }
 
 #[test]
 fn snapshots_see_all_or_nothing_of_transactions_without_isolation() {
-    survives_kills(&[(Level::None, Role::Appends), (Level::Snapshot, Role::Reads)]);
+    let Some(world) = World::start(&RESOURCES) else { return };
+    survives_kills(&world, &[(Level::None, Role::Appends), (Level::Snapshot, Role::Reads)]);
 }
 
 #[test]
@@ -88,11 +100,10 @@ fn without_isolation_there_are_cycles() {
     }
 }
 
-fn survives_kills(mix: &[(Level, Role)]) {
-    let Some(world) = World::start(&RESOURCES) else { return };
-    let mut maker = Maker::new(&world);
+fn survives_kills(world: &World, mix: &[(Level, Role)]) -> Vec<Transaction> {
+    let mut maker = Maker::new(world);
     let requests: Vec<_> = (0..TRANSACTIONS).map(|_| maker.request(mix)).collect();
-    let mut history = record(&world, "t", &requests, &RESOURCES[1..]);
+    let mut history = record(world, "t", &requests, &RESOURCES[1..]);
     // A node that refuses everything would have no anomaly either.
     for (level, role) in mix {
         let alike = |it: &Request| it.level == *level && it.writes() == (*role != Role::Reads);
@@ -103,6 +114,7 @@ fn survives_kills(mix: &[(Level, Role)]) {
     }
     world.read_all("last", &mut history);
     assert_eq!(check(&history), Found::new());
+    history
 }
 
 /// Sends the requests. The node is killed once for each of `kills`, with a commit held there.
@@ -136,7 +148,7 @@ fn record(world: &World, prefix: &str, requests: &[Request], kills: &[&str]) -> 
     until("the node", || world.is_ready());
     world.settle();
     let ask = |((mut done, is_known), request): ((Transaction, bool), &Request)| {
-        if request.writes() {
+        if request.writes() && !world.is_forgetful {
             let committed = world.show(&done.name)["outcome"] == "committed";
             assert!(!is_known || done.committed == committed, "{} has changed", done.name);
             done.committed = committed;
@@ -157,6 +169,9 @@ fn send(world: &World, gid: &str, request: &Request, clock: &AtomicU64) -> (Tran
     let is_known = answer != Value::Null && status != 202 && status != 500;
     let is_expected = !is_known || done.committed || answer["retryable"] == true;
     assert!(is_expected, "{} got {answer}", request.body(gid));
+    if world.is_forgetful && !is_known && request.writes() {
+        done.committed = world.has_committed(gid);
+    }
     (done, is_known)
 }
 

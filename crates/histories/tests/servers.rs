@@ -106,14 +106,17 @@ fn execute(url: &str, statements: &str) -> Result<(), Box<dyn std::error::Error>
 }
 
 /// Runs `handfast` with these arguments, and waits until it is ready. `None` if it is not built.
-pub fn start_server(arguments: &[String], address: &str, data: &Path) -> Option<Node> {
+pub fn start_server(arguments: &[String], address: &str, data: Option<&Path>) -> Option<Node> {
     let beside = env::current_exe().unwrap().parent().unwrap().with_file_name("handfast");
     let program = env::var_os("HANDFAST_BINARY").map_or(beside, PathBuf::from);
     if !program.exists() {
         return skip("the program `handfast` is missing");
     }
     let mut command = Command::new(program);
-    command.args(arguments).args(["--listen", address, "--data-dir"]).arg(data).env_clear();
+    command.args(arguments).args(["--listen", address]).env_clear();
+    if let Some(data) = data {
+        command.arg("--data-dir").arg(data);
+    }
     command.env("HANDFAST_LOG_LEVEL", "warn");
     let mut server = Node::new(command, address);
     server.launch(&[]).unwrap();

@@ -17,8 +17,12 @@ use crate::{
     until, within,
 };
 
+/// A caller that has lost its answer has so long to ask for the outcome.
+const RETENTION: &str = "--set=retention_ms=4000";
+
 pub struct World {
     node: Mutex<Node>,
+    pub is_forgetful: bool,
     /// The event store is in the node, and has none.
     pub relays: BTreeMap<&'static str, Relay>,
     address: String,
@@ -30,6 +34,15 @@ pub struct World {
 impl World {
     /// `None` if a server is missing.
     pub fn start(resources: &[&'static str]) -> Option<Self> {
+        Self::start_on(None, resources)
+    }
+
+    /// The same on a store, which forgets a transaction seconds after its end.
+    pub fn start_forgetful(resources: &[&'static str]) -> Option<Self> {
+        Self::start_on(Some(Database::create("postgres")?), resources)
+    }
+
+    fn start_on(store: Option<Database>, resources: &[&'static str]) -> Option<Self> {
         let (directory, address) = (TempDir::new().unwrap(), free_address());
         let (mut relays, mut shards, mut databases) = (BTreeMap::new(), Vec::new(), Vec::new());
         let mut words = vec!["serve".to_owned()];
@@ -39,7 +52,11 @@ impl World {
                 Kind::Shard => {
                     let words = ["shard".into(), format!("--coordinator=http://{address}")];
                     let own = free_address();
-                    shards.push(start_server(&words, &own, &directory.path().join(resource))?);
+                    shards.push(start_server(
+                        &words,
+                        &own,
+                        Some(&directory.path().join(resource)),
+                    )?);
                     format!("http://{own}")
                 }
                 Kind::Postgres | Kind::Mysql => {
@@ -53,9 +70,16 @@ impl World {
             words.push(format!("--resource={resource}={}{clear}", relay.url));
             relays.insert(resource, relay);
         }
-        let node = Mutex::new(start_server(&words, &address, &directory.path().join("node"))?);
+        let data = store.is_none().then(|| directory.path().join("node"));
+        if let Some(store) = store {
+            words.push(format!("--store={}", store.url));
+            words.extend(["--set=store.durability=single", RETENTION].map(String::from));
+            databases.push(store);
+        }
+        let node = Mutex::new(start_server(&words, &address, data.as_deref())?);
         Some(Self {
             node,
+            is_forgetful: data.is_none(),
             relays,
             address,
             _shards: shards,
@@ -86,6 +110,18 @@ impl World {
         let (status, answer) = call(&self.address, &line, "").unwrap();
         assert!(status == 200 || answer["code"] == "no_such_transaction", "{answer}");
         answer
+    }
+
+    /// Whether a transaction has committed, as soon as the node can say that.
+    pub fn has_committed(&self, gid: &str) -> bool {
+        let mut answer = Value::Null;
+        until(gid, || {
+            let asked = call(&self.address, &format!("GET /v1/transactions/{gid}"), "");
+            answer = asked.unwrap_or_default().1;
+            let is_decided = answer["outcome"] == "committed" || answer["outcome"] == "aborted";
+            is_decided || answer["code"] == "no_such_transaction"
+        });
+        answer["outcome"] == "committed"
     }
 
     /// Runs a transaction until it is applied, again after each refusal that allows that.

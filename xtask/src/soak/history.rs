@@ -2,6 +2,8 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use serde_json::Value;
+
 /// A kind of work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -38,6 +40,11 @@ impl Kind {
         Self::Lock,
         Self::Key,
     ];
+
+    /// Whether the cluster records it under its name.
+    pub fn is_transaction(self) -> bool {
+        !matches!(self, Self::Audit | Self::Lock | Self::Key)
+    }
 
     /// Where its transaction leaves an effect if it commits; nowhere if it has none that is kept.
     pub fn places(self) -> &'static [&'static str] {
@@ -151,6 +158,18 @@ pub enum End {
     Committed,
     /// With the code of the reason.
     Aborted(String),
+}
+
+impl End {
+    /// Reads the API's view of a transaction. `None` if it has not ended.
+    pub fn of(transaction: &Value) -> Option<Self> {
+        let reason = || transaction["reason"]["code"].as_str().unwrap_or("").to_owned();
+        match transaction["state"].as_str()? {
+            "committed" => Some(Self::Committed),
+            "aborted" => Some(Self::Aborted(reason())),
+            _ => None,
+        }
+    }
 }
 
 /// What is there in the end.

@@ -1,6 +1,7 @@
 //! The callers: work of every kind at a fixed rate, each request through a random node.
 
 use std::{
+    collections::HashMap,
     net::SocketAddr,
     sync::atomic::{AtomicBool, Ordering},
     thread,
@@ -14,7 +15,7 @@ use xtask::Result;
 
 use self::caller::Caller;
 use super::{
-    history::{Kind, Work},
+    history::{End, Kind, Work},
     http,
     random::Random,
     world::KEYS,
@@ -22,6 +23,7 @@ use super::{
 
 mod bodies;
 mod caller;
+mod witness;
 
 /// With so many pieces of work under way, no further one begins.
 const RUNNING_MAX: usize = 200;
@@ -34,6 +36,10 @@ pub struct Load {
     pub is_spread: AtomicBool,
     pub stop: AtomicBool,
     pub works: Mutex<Vec<Work>>,
+    /// The nodes' `retention_ms`, if transactions expire during the soak.
+    pub retention: Option<Duration>,
+    /// With a retention: the ends of transactions, as they were seen before they expired.
+    pub ends: Mutex<HashMap<String, End>>,
     /// When each piece of work began that is under way.
     running: Mutex<Vec<Duration>>,
     last_failure: Mutex<Duration>,
@@ -42,12 +48,14 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn new(seed: u64) -> Self {
+    pub fn new(seed: u64, retention: Option<Duration>) -> Self {
         Self {
             nodes: Mutex::default(),
             is_spread: AtomicBool::new(false),
             stop: AtomicBool::new(false),
             works: Mutex::default(),
+            retention,
+            ends: Mutex::default(),
             running: Mutex::default(),
             last_failure: Mutex::default(),
             began: Instant::now(),
@@ -91,11 +99,15 @@ impl Load {
                 thread::sleep(due.saturating_duration_since(Instant::now()));
                 let kind = Kind::ALL[random.below(Kind::ALL.len() as u64) as usize];
                 let (name, key) = (format!("{kind:?}-{number}"), random.below(KEYS));
+                let watched = self.retention.and(kind.is_transaction().then(|| name.clone()));
                 let work = Work { kind, name, key, requests: Vec::new(), seen: Vec::new() };
                 let (caller, began) = (Caller::new(self, work, random.fork()), self.now());
                 let mut running = self.running.lock();
                 if running.len() < RUNNING_MAX {
                     running.push(began);
+                    if let Some(gid) = watched {
+                        scope.spawn(move || witness::watch(self, gid));
+                    }
                     scope.spawn(move || {
                         let work = caller.run();
                         self.works.lock().push(work);

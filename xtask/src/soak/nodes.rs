@@ -70,7 +70,9 @@ impl<'a> Nodes<'a> {
         directory: &'a Path,
         interrupt: &'a Interrupt,
     ) -> Result<Self> {
-        fs::write(directory.join("handfast.toml"), world.settings())?;
+        let retention = load.retention.map(|kept| format!("retention_ms = {}\n", kept.as_millis()));
+        let settings = retention.unwrap_or_default() + &world.settings();
+        fs::write(directory.join("handfast.toml"), settings)?;
         let node =
             |index| Ok(Node { place: Place::new(index as u8 + 2, interrupt)?, process: None });
         let all = (0..MOST).map(node).collect::<Result<_>>()?;

@@ -52,8 +52,27 @@ pub fn gather(world: &World, load: &Load, works: &[Work], interrupt: &Interrupt)
             truth.responses.extend(part.responses);
             truth.left.extend(part.left);
         }
-        Ok(truth)
-    })
+        Result::Ok(())
+    })?;
+    add_expired(load, &mut truth);
+    Ok(truth)
+}
+
+/// Adds the ends of the transactions that the cluster has forgotten.
+fn add_expired(load: &Load, truth: &mut Truth) {
+    let mut expired = 0;
+    for (gid, end) in load.ends.lock().drain() {
+        match truth.ends.get(&gid) {
+            None => expired += 1,
+            Some(last) if *last != end => truth.left.push(format!("{gid} was {end:?} before")),
+            Some(_) => {}
+        }
+        truth.ends.insert(gid, end);
+    }
+    if load.retention.is_some() {
+        println!("{expired} transactions have expired");
+        truth.left.extend((expired == 0).then(|| "no transaction has expired".into()));
+    }
 }
 
 fn check_finished(world: &World, load: &Load) -> Result<()> {
@@ -118,11 +137,12 @@ fn last_words(load: &Load, works: &[Work], interrupt: &Interrupt) -> Result<Trut
             Some("done") => {
                 drop(truth.responses.insert(name, text(&found.body["response"]["body"])))
             }
-            Some("committed") => drop(truth.ends.insert(name, End::Committed)),
-            Some("aborted") => {
-                truth.ends.insert(name, End::Aborted(text(&found.body["reason"]["code"])));
-            }
-            _ => truth.left.push(format!("{name} has not ended: {:.300}", found.body.to_string())),
+            _ => match End::of(&found.body) {
+                Some(end) => drop(truth.ends.insert(name, end)),
+                None => truth
+                    .left
+                    .push(format!("{name} has not ended: {:.300}", found.body.to_string())),
+            },
         }
     }
     Ok(truth)

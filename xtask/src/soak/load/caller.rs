@@ -145,6 +145,12 @@ impl<'a> Caller<'a> {
     ) -> Option<Response> {
         for _ in 0..TRIES {
             let sent = self.load.now();
+            // As a correct caller, it repeats no request whose gid the cluster may have forgotten.
+            let first = self.work.requests.first().filter(|_| self.work.kind.is_transaction());
+            let age = first.map(|first| sent - first.sent);
+            if is_main && age.zip(self.load.retention).is_some_and(|(age, kept)| age > kept / 2) {
+                return None;
+            }
             let nodes = self.random.shuffled(self.load.nodes.lock().clone());
             let reached =
                 nodes.iter().find_map(|(node, at)| Some((*node, http::connect(*at).ok()?)));

@@ -37,7 +37,7 @@ pub fn keep_pruned<M: Machine>(
     tasks.spawn(async move {
         let mut last = Instant::now();
         loop {
-            tokio::time::sleep(PRUNE_EVERY).await;
+            tokio::time::sleep(period(retention)).await;
             let passed = last.elapsed();
             last += passed;
             match prune(&driver, passed, retention).await {
@@ -50,6 +50,14 @@ pub fn keep_pruned<M: Machine>(
             }
         }
     });
+}
+
+/// A build for tests follows a retention of seconds, so that runs expire during a test's faults.
+fn period(retention: Duration) -> Duration {
+    match cfg!(feature = "kill-points") {
+        true => (retention / 4).clamp(Duration::from_millis(250), PRUNE_EVERY),
+        false => PRUNE_EVERY,
+    }
 }
 
 /// Prunes machines that were closed for longer than `retention`; `passed` is the time since the
