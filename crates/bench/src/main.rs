@@ -127,7 +127,7 @@ struct Args {
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     scale_rate: u32,
     /// The sagas a second that each of the three nodes gets in `cluster/steady`.
-    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    #[arg(long, default_value_t = 150, value_parser = clap::value_parser!(u32).range(5..=100_000))]
     steady_rate: u32,
     #[command(flatten)]
     backlog_cases: backlog::Options,

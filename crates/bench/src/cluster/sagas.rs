@@ -45,11 +45,16 @@ pub async fn run(args: &Args, store: &Store) -> Result<Vec<Line>> {
         ..line("the owner", direct.clone(), "≥ 0.8; floor 0.6")
     };
     let mut lines = vec![
-        line("the owner", direct, "≥ 5; floor 2"),
+        line("the owner", direct.clone(), "≥ 5; floor 2"),
         line("a standby", forwarded, "none"),
         against_directory,
     ];
     if args.earlier.is_some() {
+        lines.push(Line {
+            yardstick: median(earlier_direct.clone()),
+            unit: "sagas/s, against the earlier program's owner",
+            ..line("the owner", direct, "≥ 1.2; floor 0.9")
+        });
         lines.push(Line {
             yardstick: median(earlier_alone),
             unit: "sagas/s, against the earlier program on a data directory",

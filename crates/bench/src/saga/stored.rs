@@ -39,12 +39,29 @@ impl StoredSaga {
 
     /// The request for a run, with the caller's own gid and a new customer.
     pub fn ask(self) -> Ask {
-        let body: fn(Gid, u16) -> String = |gid, _| {
-            let new_customer = customer(u64::MAX - gid.number);
-            json!({ "gid": gid.to_string(), "input": input(&new_customer) }).to_string()
-        };
+        let body: fn(Gid, u16) -> String = |gid, _| run_body(&gid.to_string(), gid);
         Ask { path: self.run_path, body, ..HANDFAST }
     }
+
+    /// The same with the gid's [`random_name`].
+    pub fn ask_with_random_gid(self) -> Ask {
+        Ask { body: |gid, _| run_body(&random_name(gid), gid), ..self.ask() }
+    }
+}
+
+fn run_body(name: &str, gid: Gid) -> String {
+    json!({ "gid": name, "input": input(&new_customer(gid)) }).to_string()
+}
+
+/// A UUID. Consecutive numbers are far apart in the index, as those of version 4 are.
+pub fn random_name(gid: Gid) -> String {
+    let scattered = u128::from(gid.number).wrapping_mul(0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645);
+    uuid::Uuid::from_u128((scattered ^ scattered >> 64).wrapping_mul(scattered | 1)).to_string()
+}
+
+/// The customer of no other run.
+pub fn new_customer(gid: Gid) -> String {
+    customer(u64::MAX - gid.number)
 }
 
 /// The input of a run for this customer.
