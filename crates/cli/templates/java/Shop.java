@@ -5,23 +5,17 @@ import dev.handfast.Branch;
 import dev.handfast.Call;
 import dev.handfast.Handfast;
 import dev.handfast.Message;
-import dev.handfast.Outbox;
+import dev.handfast.OutboxDelivery;
 import dev.handfast.ProblemException;
-import dev.handfast.Request;
 import dev.handfast.Responses;
-import dev.handfast.Result;
 import dev.handfast.Template;
 import dev.handfast.saga.Saga;
 import dev.handfast.saga.Worker;
 import dev.handfast.service.Database;
-import dev.handfast.service.JdkHandler;
 import dev.handfast.service.Refused;
-import dev.handfast.service.Service;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
-import java.nio.file.Files;
-import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
@@ -38,6 +32,7 @@ public class Shop {
   static final String TAKE = "UPDATE stock SET free = free - 1 WHERE item = ? AND free > 0";
   static final String PUT_BACK = "UPDATE stock SET free = free + 1 WHERE item = ?";
   static final String FIND = "SELECT 1 FROM stock WHERE item = ?";
+  static final String SAVE_RETURN = "INSERT INTO returns VALUES (?) ON CONFLICT DO NOTHING";
   static final String SERVER =
       System.getenv().getOrDefault("HANDFAST_SERVER", "http://127.0.0.1:7400");
   static final Handfast hf = Handfast.builder(SERVER).edition(2027).build();
@@ -93,28 +88,29 @@ public class Shop {
     }
   }
 
-  static Response takeBack(DataSource source, Outbox outbox, String gid, Return returned) {
+  static Response takeBack(DataSource source, String orderGid, Return returned) {
     if (isEmpty(returned.item())) {
       return new Response(400, "a return needs an item");
     }
+    String gid = "return-" + orderGid; // Under the order's own gid, the return would be refused.
     try (Connection db = source.getConnection();
         PreparedStatement find = db.prepareStatement(FIND)) {
+      db.setAutoCommit(false);
       find.setString(1, returned.item());
       if (!find.executeQuery().next()) {
         return new Response(404, "no such item");
       }
+      if (update(db, SAVE_RETURN, gid) == 0) {
+        return new Response(200, "returned before");
+      }
+      update(db, PUT_BACK, returned.item());
+      Message message = Message.of("ItemReturned").data(returned);
+      hf.withCommit(db).deliver(OutboxDelivery.of("mailer", message).gid(gid));
+      db.commit();
+      return new Response(200, "returned");
     } catch (SQLException error) {
       throw new IllegalStateException(error);
     }
-    // Under the order's own gid, the return would be refused.
-    Result result =
-        outbox.run(
-            Request.of("return-" + gid),
-            (db, tx) -> {
-              update(db, PUT_BACK, returned.item());
-              tx.deliver("tell", "mailer", Message.of("ItemReturned").data(returned));
-            });
-    return new Response(200, result.repeated() ? "returned before" : "returned");
   }
 
   static boolean isEmpty(String text) {
@@ -129,9 +125,9 @@ public class Shop {
     }
   }
 
-  static int update(Connection db, String sql, String item) throws SQLException {
+  static int update(Connection db, String sql, String value) throws SQLException {
     try (PreparedStatement statement = db.prepareStatement(sql)) {
-      statement.setString(1, item);
+      statement.setString(1, value);
       return statement.executeUpdate();
     }
   }
@@ -165,16 +161,11 @@ public class Shop {
     Saga<Order> checkout = checkout(database);
     Worker.of(hf, checkout).start();
 
-    Service service = Service.signed(Files.readString(Path.of("shop.secret")).strip());
-    Outbox outbox = new Outbox(hf, database, "shop", Call.of("POST /handfast/ask"));
-
     HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 8080), 0);
-    server.createContext("/handfast/ask", new JdkHandler(service.ask(database)));
     server.createContext(
         "/orders/", call -> serve(call, Order.class, (gid, body) -> place(checkout, gid, body)));
     server.createContext(
-        "/returns/",
-        call -> serve(call, Return.class, (gid, body) -> takeBack(source, outbox, gid, body)));
+        "/returns/", call -> serve(call, Return.class, (gid, body) -> takeBack(source, gid, body)));
     server.setExecutor(Executors.newCachedThreadPool());
     server.start();
   }

@@ -3,18 +3,17 @@
 import os
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 from typing import Any, NoReturn
 
 import psycopg
 from flask import Flask, Response, abort, request
 
-from handfast import Aborted, AlreadyCommitted, BadRequest, Handfast, Refused, Saga, Template
-from handfast.flask import Steps
+from handfast import Aborted, BadRequest, Handfast, Refused, Saga, Template
 
 TAKE = "UPDATE stock SET free = free - 1 WHERE item = %s AND free > 0"
 PUT_BACK = "UPDATE stock SET free = free + 1 WHERE item = %s"
 FIND = "SELECT 1 FROM stock WHERE item = %s"
+SAVE_RETURN = "INSERT INTO returns VALUES (%s) ON CONFLICT DO NOTHING"
 
 
 @dataclass
@@ -57,8 +56,6 @@ checkout.step(
 
 connect = partial(psycopg.connect, os.environ["DATABASE"])
 app, hf = Flask(__name__), Handfast(edition=2027)
-steps = Steps(connect, secret=Path("shop.secret").read_text().strip())
-app.post("/handfast/ask")(steps.ask)
 
 
 def reject(status: int, cause: str) -> NoReturn:
@@ -99,12 +96,10 @@ def take_back(gid: str) -> str:
     with connect() as db:
         if db.execute(FIND, [item]).fetchone() is None:
             reject(404, "no such item")
-    try:
-        with connect() as db, hf.outbox(db, gid, ask=("shop", "POST /handfast/ask")) as outbox:
-            db.execute(PUT_BACK, [item])
-            outbox.deliver("mailer", "ItemReturned", {"item": item})
-    except AlreadyCommitted:
-        return "returned before\n"
+        if db.execute(SAVE_RETURN, [gid]).rowcount == 0:
+            return "returned before\n"
+        db.execute(PUT_BACK, [item])
+        hf.with_commit(db).deliver("mailer", "ItemReturned", {"item": item}, gid=gid)
     return "returned\n"
 
 

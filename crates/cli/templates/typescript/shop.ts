@@ -1,20 +1,25 @@
 // The order as a saga in code, and returns with an outbox. It needs the SDK and PostgreSQL.
 
-import { readFileSync } from "node:fs";
-
 import express, { type ErrorRequestHandler } from "express";
-import { AbortedError, Handfast, ProblemError, Refusal, saga, template } from "handfast";
-import { steps } from "handfast/express";
+import {
+  AbortedError,
+  Handfast,
+  localTransaction,
+  ProblemError,
+  Refusal,
+  saga,
+  template,
+} from "handfast";
 import pg from "pg";
 import { z } from "zod";
 
 const TAKE = "UPDATE stock SET free = free - 1 WHERE item = $1 AND free > 0";
 const PUT_BACK = "UPDATE stock SET free = free + 1 WHERE item = $1";
 const FIND = "SELECT 1 FROM stock WHERE item = $1";
+const SAVE_RETURN = "INSERT INTO returns VALUES ($1) ON CONFLICT DO NOTHING";
 
 const hf = new Handfast(undefined, { edition: 2027 });
 const pool = new pg.Pool({ connectionString: process.env.DATABASE }).on("error", console.error);
-const step = steps({ pool, edition: 2027, secret: readFileSync("shop.secret", "utf8").trim() });
 const Order = z.object({
   card: z.string().min(1),
   amount: z.int().positive(),
@@ -54,7 +59,6 @@ const checkout = saga("checkout", {
   });
 
 const app = express();
-app.post("/handfast/ask", step.ask);
 
 // After any other error, the client gets 500, and can safely repeat its request.
 app.put("/orders/:gid", express.json(), async ({ params: { gid }, body }, response) => {
@@ -78,12 +82,14 @@ app.put("/returns/:gid", express.json(), async ({ params, body }, response) => {
     response.status(404).type("text").send("no such item\n");
     return;
   }
-  const ask = { resource: "shop", call: "POST /handfast/ask" };
-  const { ran } = await hf.outbox(gid, pool, { ask }, async (db, outbox) => {
+  const isNew = await localTransaction(pool, async (db) => {
+    if ((await db.query(SAVE_RETURN, [gid])).rowCount === 0) return false;
     await db.query(PUT_BACK, [item]);
-    await outbox.deliver("tell", "mailer", { message: { type: "ItemReturned", data: { item } } });
+    const message = { type: "ItemReturned", data: { item } };
+    await hf.withCommit(db).deliver("mailer", { gid, message });
+    return true;
   });
-  response.send(ran ? "returned\n" : "returned before\n");
+  response.send(isNew ? "returned\n" : "returned before\n");
 });
 
 const rejectBadInput: ErrorRequestHandler = (error, _request, response, next) => {

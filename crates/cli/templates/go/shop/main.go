@@ -11,7 +11,6 @@ import (
 	"log"
 	"net/http"
 	"os"
-	"strings"
 	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
@@ -20,9 +19,10 @@ import (
 )
 
 const (
-	take    = "UPDATE stock SET free = free - 1 WHERE item = $1 AND free > 0 RETURNING free"
-	putBack = "UPDATE stock SET free = free + 1 WHERE item = $1"
-	find    = "SELECT EXISTS (SELECT 1 FROM stock WHERE item = $1)"
+	take       = "UPDATE stock SET free = free - 1 WHERE item = $1 AND free > 0 RETURNING free"
+	putBack    = "UPDATE stock SET free = free + 1 WHERE item = $1"
+	find       = "SELECT EXISTS (SELECT 1 FROM stock WHERE item = $1)"
+	saveReturn = "INSERT INTO returns VALUES ($1) ON CONFLICT DO NOTHING RETURNING gid"
 )
 
 type Order struct {
@@ -96,26 +96,31 @@ func takeBack(ctx context.Context, gid string, order Order) (string, error) {
 	if order.Item == "" {
 		return "", badInput("a return needs an item")
 	}
+	db, err := pool.BeginTx(ctx, nil)
+	if err != nil {
+		return "", err
+	}
+	defer db.Rollback()
 	var known bool
-	if err := pool.QueryRowContext(ctx, find, order.Item).Scan(&known); err != nil {
+	if err := db.QueryRowContext(ctx, find, order.Item).Scan(&known); err != nil {
 		return "", err
 	} else if !known {
 		return "", errNoSuchItem
 	}
-	ask := handfast.Ask{Resource: "shop", Call: handfast.Call{Route: "POST /handfast/ask"}}
-	message := handfast.Message{Type: "ItemReturned", Data: map[string]any{"item": order.Item}}
-	tell := handfast.Branch{Name: "tell", Resource: "mailer", Message: message}
-	result, err := database.Outbox(ctx, hf, handfast.Request{GID: gid, Ask: ask},
-		func(ctx context.Context, db *sql.Tx, tx *handfast.Tx) error {
-			if _, err := db.ExecContext(ctx, putBack, order.Item); err != nil {
-				return err
-			}
-			return tx.Deliver(ctx, tell)
-		})
-	if result.Repeated {
-		return "returned before", err
+	if err := db.QueryRowContext(ctx, saveReturn, gid).Scan(&gid); errors.Is(err, sql.ErrNoRows) {
+		return "returned before", nil
+	} else if err != nil {
+		return "", err
 	}
-	return "returned", err
+	if _, err := db.ExecContext(ctx, putBack, order.Item); err != nil {
+		return "", err
+	}
+	message := handfast.Message{Type: "ItemReturned", Data: map[string]any{"item": order.Item}}
+	delivery := handfast.OutboxDelivery{Resource: "mailer", GID: gid, Message: message}
+	if err := hf.WithCommit(db).Deliver(ctx, delivery); err != nil {
+		return "", err
+	}
+	return "returned", db.Commit()
 }
 
 func serve(work func(context.Context, string, Order) (string, error)) http.HandlerFunc {
@@ -149,10 +154,6 @@ func main() {
 	if err := hf.Worker(handfast.WorkerConfig{}, checkout).Start(context.Background()); err != nil {
 		log.Fatal(err)
 	}
-	secret := strings.TrimSpace(string(must(os.ReadFile("shop.secret"))))
-	service := must(handfast.NewService(handfast.ServiceConfig{Secrets: []string{secret}}))
-
-	http.Handle("POST /handfast/ask", database.AskHandler(service))
 	http.Handle("PUT /orders/{gid}", serve(place))
 	http.Handle("PUT /returns/{gid}", serve(takeBack))
 	log.Fatal(http.ListenAndServe("127.0.0.1:8080", nil))
