@@ -52,7 +52,7 @@ struct Args {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover`, `/sagas` and `/scale`. `cluster/steady`, `console`,
+    /// `/handover`, `/sagas` and `/scale`. `cluster/steady`, `one-caller`, `console`,
     /// `console/postgres`, `waiting`, `isolation`, `backlog`, `labels`, `sessions` (or
     /// `sessions/postgres`, `/mysql`) and `brokers` (or `brokers/kafka`, `/rabbitmq`, `/nats`) run
     /// only if they are named, as do `queues` and `outbox`, whose parts
@@ -61,7 +61,8 @@ struct Args {
     /// The binary to measure.
     #[arg(long)]
     binary: PathBuf,
-    /// An earlier binary, with which `isolation`, `cluster/sagas` and `cluster/steady` compare.
+    /// An earlier binary, with which `isolation`, `one-caller`, `cluster/sagas` and
+    /// `cluster/steady` compare.
     #[arg(long)]
     earlier: Option<PathBuf>,
     /// The audits of each kind in `isolation`.
@@ -269,6 +270,9 @@ fn measure_sagas(args: &Args, runtime: &Runtime, one_thread: &Runtime) -> Result
     }
     if named("labels") {
         lines.extend(one_thread.block_on(labels::run(args))?);
+    }
+    if named("one-caller") {
+        lines.push(one_thread.block_on(saga::one_caller::run(args))?);
     }
     if named("waiting") {
         lines.extend(one_thread.block_on(waiting::run(args))?);

@@ -8,6 +8,7 @@ mod in_flight;
 mod ledger;
 mod load;
 mod mixed;
+pub mod one_caller;
 mod parts;
 mod peers;
 mod service;
