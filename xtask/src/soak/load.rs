@@ -99,14 +99,14 @@ impl Load {
                 thread::sleep(due.saturating_duration_since(Instant::now()));
                 let kind = Kind::ALL[random.below(Kind::ALL.len() as u64) as usize];
                 let (name, key) = (format!("{kind:?}-{number}"), random.below(KEYS));
-                let watched = self.retention.and(kind.is_transaction().then(|| name.clone()));
+                let watched = self.retention.zip(kind.is_transaction().then(|| name.clone()));
                 let work = Work { kind, name, key, requests: Vec::new(), seen: Vec::new() };
                 let (caller, began) = (Caller::new(self, work, random.fork()), self.now());
                 let mut running = self.running.lock();
                 if running.len() < RUNNING_MAX {
                     running.push(began);
-                    if let Some(gid) = watched {
-                        scope.spawn(move || witness::watch(self, gid));
+                    if let Some((retention, gid)) = watched {
+                        scope.spawn(move || witness::watch(self, gid, retention));
                     }
                     scope.spawn(move || {
                         let work = caller.run();
