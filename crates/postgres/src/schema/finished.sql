@@ -44,13 +44,14 @@ DO $$ BEGIN
     -- Its packs are compressed already.
     ALTER TABLE {s}.finished ALTER bundle SET STORAGE EXTERNAL;
     -- Most of their rows now live for a moment, and only early vacuums keep their indexes small.
+    -- Truncating would lock the table, and the pages are needed again at once.
     ALTER TABLE {s}.stream SET (
         autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 2000,
-        autovacuum_analyze_threshold = 100000
+        autovacuum_analyze_threshold = 100000, vacuum_truncate = false
     );
     ALTER TABLE {s}.record SET (
         autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 2000,
-        autovacuum_analyze_threshold = 100000
+        autovacuum_analyze_threshold = 100000, vacuum_truncate = false
     );
 END $$;
 

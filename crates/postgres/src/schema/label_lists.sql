@@ -74,7 +74,9 @@ END $$;
 
 -- The newest transactions with a word that has this prefix. It skips from one word to the next, so
 -- it reads at most `most` rows of each in each generation. Only the columns of a list are filled.
-CREATE OR REPLACE FUNCTION {s}.find_labelled(prefix bytea, most bigint)
+-- No replacement may remove the default. So the migration of 0.5.0 fails here, instead of putting
+-- back functions that miss `finished`.
+CREATE OR REPLACE FUNCTION {s}.find_labelled(prefix bytea, most bigint DEFAULT 1)
 RETURNS SETOF {s}.stream LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
 SET plan_cache_mode = force_generic_plan SET jit = off AS $$

@@ -17,6 +17,7 @@ use super::{
     until,
 };
 
+const RELEASED_SCHEMA: &str = include_str!("store-0.5.0.sql");
 const WORD: &str = "!#ann=customer";
 const TOO_OLD: &str = "the tables of a later version, and this program has 0.";
 const LIST_OLD_NODE: &str =
@@ -32,7 +33,7 @@ const GRANTS: &str = "GRANT USAGE ON SCHEMA {s} TO {s}; \
 /// A store as 0.5.0 has made it.
 fn released() -> Bed {
     let bed = Bed::new();
-    bed.sql(include_str!("store-0.5.0.sql"));
+    bed.sql(RELEASED_SCHEMA);
     bed.connect().unwrap();
     bed
 }
@@ -186,6 +187,8 @@ fn runs_of_0_5_0_go_on_after_the_migration_and_its_programs_stay_out() {
     }
     node.spread().unwrap();
     assert_fails(&bed, &as_released(OLD_JOIN_SHARE), TOO_OLD);
+    let (_, from_labels) = RELEASED_SCHEMA.split_once("-- The index of labels").unwrap();
+    assert_fails(&bed, &format!("-- {from_labels}"), "parameter defaults");
 }
 
 #[test]
