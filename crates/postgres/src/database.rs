@@ -21,7 +21,7 @@ use crate::{
     clock::Clock,
     link::{Link, Wait},
     primary::Primary,
-    schema::{self, Layout},
+    schema::{self, LogLayout},
     trouble::Trouble,
 };
 
@@ -45,7 +45,7 @@ pub(crate) struct Server {
     /// When a harmless warning of the server was last logged.
     pub warned_at: Mutex<Option<Instant>>,
     /// The store may have a later one that this node has not seen yet.
-    layout: Mutex<Layout>,
+    layout: Mutex<LogLayout>,
     /// As of this node's last announcement.
     has_older_nodes: AtomicBool,
     clock: Clock,
@@ -110,7 +110,7 @@ impl Database {
             preferred: AtomicUsize::new(0),
             primary: Mutex::default(),
             warned_at: Mutex::default(),
-            layout: Mutex::new(Layout::Plain),
+            layout: Mutex::new(LogLayout::Plain),
             has_older_nodes: AtomicBool::new(false),
             clock: Clock::default(),
             schema: schema::quoted(&settings.schema),
@@ -126,10 +126,10 @@ impl Database {
 
     /// See [`LogReader::is_migrated`](handfast_log::LogReader::is_migrated).
     pub(crate) fn is_migrated(&self) -> bool {
-        self.layout() >= Layout::Labels
+        self.layout() >= LogLayout::Labels
     }
 
-    pub(crate) fn layout(&self) -> Layout {
+    pub(crate) fn layout(&self) -> LogLayout {
         *self.server.layout.lock()
     }
 
@@ -141,7 +141,7 @@ impl Database {
         self.server.has_older_nodes.store(are_there, Relaxed);
     }
 
-    pub(crate) fn raise_layout(&self, seen: Layout) {
+    pub(crate) fn raise_layout(&self, seen: LogLayout) {
         let mut layout = self.server.layout.lock();
         *layout = seen.max(*layout);
     }

@@ -21,7 +21,7 @@ use self::{
 };
 use crate::{
     args::{Arg, arg, capped, placeholders},
-    schema::Layout,
+    schema::LogLayout,
     tenure::{PartitionId, Pulse, Tenure},
     trouble::Trouble,
     writer::{Reached, Writer},
@@ -81,7 +81,7 @@ pub(crate) fn open(tenure: &Tenure, name: LogName) -> Result<Box<dyn NodeLog>, L
         finished: Finished::default(),
         pulse: None,
     };
-    if log.layout() < Layout::Generations {
+    if log.layout() < LogLayout::Generations {
         log.confirm_layout()?;
     }
     if log.shared.is_some() {
@@ -120,16 +120,16 @@ impl StoreLog {
         self.writer.append_to(to, function, args).inspect(|()| self.note_pulse())
     }
 
-    fn layout(&self) -> Layout {
+    fn layout(&self) -> LogLayout {
         self.writer.tenure().database().layout()
     }
 
     /// Appends an empty batch, and learns of a migration with it. That must precede all work on
     /// streams that another node has written, since that node may have moved them to `finished`.
     fn confirm_layout(&mut self) -> Result<(), LogError> {
-        let layout = format!(", {}", Layout::SQL);
+        let layout = format!(", {}", LogLayout::SQL);
         let row = self.writer.send(self.writer.reached(), "true", &[], &layout)?;
-        self.writer.tenure().database().raise_layout(Layout::of(&row, 1));
+        self.writer.tenure().database().raise_layout(LogLayout::of(&row, 1));
         Ok(())
     }
 
@@ -137,7 +137,7 @@ impl StoreLog {
     fn changes<'a>(&mut self, batch: &'a Batch, last: Position, now_ms: u64) -> Changes<'a> {
         let layout = self.layout();
         let mut changes = Changes::new(self.kind, batch, now_ms, layout);
-        if layout == Layout::Generations {
+        if layout == LogLayout::Generations {
             changes.generation = self.finished.generation(now_ms);
             let names = batch.changes().iter().map(|change| &*change.stream);
             let unchecked = names.filter(|name| self.ahead.may_be_finished(name));

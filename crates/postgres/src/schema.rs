@@ -21,7 +21,7 @@ pub(crate) const SPREAD: u32 = 2;
 pub(crate) const FORMAT_OF_NEW: u32 = 1;
 
 /// What a node announces as its newest format. For a store of format 1 or 2, 3 stands for
-/// [`Layout::Labels`], and 4 for [`Layout::Generations`] and queued runs.
+/// [`LogLayout::Labels`], and 4 for [`LogLayout::Generations`] and queued runs.
 pub(crate) const ANNOUNCED_FORMAT: i32 = 4;
 
 const LABELS: &str = include_str!("schema/labels.sql");
@@ -81,7 +81,7 @@ pub(crate) const MIGRATION_FILES: &[&str] = &[
 
 /// The tables that a store has for its logs. A migration only ever raises it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Layout {
+pub(crate) enum LogLayout {
     /// As up to 0.4.0.
     Plain,
     /// As in 0.5.0, with `stream_label` and packs.
@@ -90,12 +90,12 @@ pub(crate) enum Layout {
     Generations,
 }
 
-impl Layout {
+impl LogLayout {
     /// An expression that tells the layout in its statement's snapshot.
     pub(crate) const SQL: &str = "(SELECT count(*) FROM pg_catalog.pg_class WHERE relname IN \
         ('stream_label', 'finished') AND relnamespace = '{s}'::regnamespace)";
 
-    /// Reads the value of [`Layout::SQL`].
+    /// Reads the value of [`LogLayout::SQL`].
     pub(crate) fn of(row: &Row, column: usize) -> Self {
         match row.get::<_, i64>(column) {
             0 => Self::Plain,
@@ -213,8 +213,8 @@ pub(crate) fn prepare_as(database: &Database, new: u32) -> Result<Meta, LogError
     let name = settings.cluster.as_ref().map_or(made_up.as_str(), Cluster::as_str);
     let args = [arg(&settings.accept_unreplicated), arg(&name)];
     database.query("SELECT {s}.initialize($1, $2)", &args)?;
-    for row in database.query(&format!("SELECT {}", Layout::SQL), &[])? {
-        database.raise_layout(Layout::of(&row, 0));
+    for row in database.query(&format!("SELECT {}", LogLayout::SQL), &[])? {
+        database.raise_layout(LogLayout::of(&row, 0));
     }
     let meta = read_meta(database)?;
     match &settings.cluster {

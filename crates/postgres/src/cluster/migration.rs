@@ -9,7 +9,7 @@ use crate::{
     args::arg,
     database::{ANSWER_WITHIN, Database},
     link::{Link, Wait},
-    schema::{Layout, MIGRATION_FILES},
+    schema::{LogLayout, MIGRATION_FILES},
     trouble::Trouble,
 };
 
@@ -34,7 +34,7 @@ impl Migration {
 
     /// Whether the store is known to have all that a new one has.
     pub(super) fn is_done(&self) -> bool {
-        self.database.layout() == Layout::Generations
+        self.database.layout() == LogLayout::Generations
     }
 
     /// Migrates the store if that is possible now.
@@ -42,7 +42,7 @@ impl Migration {
         let Err(trouble) = self.migrate() else { return };
         if self.reported.as_ref() != Some(&trouble) {
             let consequence = match self.database.layout() {
-                Layout::Plain => "it keeps no labels, failures or restarts",
+                LogLayout::Plain => "it keeps no labels, failures or restarts",
                 _ => "it writes more WAL than it needs to",
             };
             tracing::warn!(
@@ -74,14 +74,14 @@ impl Migration {
     /// standby has it.
     fn check(&mut self) -> Result<bool, Trouble> {
         let sql =
-            format!("SELECT {}, {{s}}.durable($1) FROM {{s}}.meta FOR KEY SHARE", Layout::SQL);
+            format!("SELECT {}, {{s}}.durable($1) FROM {{s}}.meta FOR KEY SHARE", LogLayout::SQL);
         let args = [arg(&self.database.settings().accept_unreplicated)];
         self.link.follow_primary();
         let wait = Wait::up_to(ANSWER_WITHIN);
-        let unconfirmed = self.link.query(&format!("SELECT {}", Layout::SQL), &[], wait)?;
-        if unconfirmed.iter().any(|row| Layout::of(row, 0) > self.database.layout()) {
+        let unconfirmed = self.link.query(&format!("SELECT {}", LogLayout::SQL), &[], wait)?;
+        if unconfirmed.iter().any(|row| LogLayout::of(row, 0) > self.database.layout()) {
             for row in self.link.query(&sql, &args, wait)? {
-                self.database.raise_layout(Layout::of(&row, 0));
+                self.database.raise_layout(LogLayout::of(&row, 0));
             }
         }
         Ok(self.is_done())
@@ -101,7 +101,7 @@ impl Migration {
         let accept = self.database.settings().accept_unreplicated;
         let script = format!("SELECT {{s}}.durable({accept});\n{}", MIGRATION_FILES.join("\n"));
         self.link.script(&script, wait)?;
-        self.database.raise_layout(Layout::Generations);
+        self.database.raise_layout(LogLayout::Generations);
         tracing::info!(store = self.database.location(), "the store is migrated");
         Ok(())
     }

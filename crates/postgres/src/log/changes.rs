@@ -5,7 +5,7 @@ use handfast_log::{Batch, Position};
 use super::packs;
 use crate::{
     args::{Arg, arg},
-    schema::Layout,
+    schema::LogLayout,
 };
 
 /// The slot of a stream. It is stored, so it never changes.
@@ -45,11 +45,11 @@ pub(super) struct Changes<'a> {
 }
 
 impl<'a> Changes<'a> {
-    pub(super) fn new(kind: i16, batch: &'a Batch, at_ms: u64, layout: Layout) -> Self {
-        let has_generations = layout == Layout::Generations;
+    pub(super) fn new(kind: i16, batch: &'a Batch, at_ms: u64, layout: LogLayout) -> Self {
+        let has_generations = layout == LogLayout::Generations;
         let mut all = Self { kind, at_ms: at_ms.cast_signed(), has_generations, ..Self::default() };
         // Nodes up to 0.4.0 cannot read packs, and only a later layout keeps those nodes out.
-        let may_pack = layout >= Layout::Labels;
+        let may_pack = layout >= LogLayout::Labels;
         let mut last = 0;
         for (place, change) in (1..).zip(batch.changes()) {
             let count = change.records.len() as i64;

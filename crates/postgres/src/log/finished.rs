@@ -6,7 +6,7 @@ use handfast_log::{LogError, Position};
 use super::{StoreLog, rows::number};
 use crate::{
     args::{arg, bits, capped},
-    schema::Layout,
+    schema::LogLayout,
 };
 
 /// As in the function `generations`.
@@ -58,7 +58,7 @@ impl StoreLog {
         let tenure = self.writer.tenure();
         let share_epoch = self.shared.as_ref().map(|_| i64::from(tenure.epoch().number));
         let blocks = if share_epoch.is_some() { tenure.blocks() } else { Blocks::ALL };
-        if self.layout() < Layout::Generations || blocks.is_empty() || last == 0 || limit == 0 {
+        if self.layout() < LogLayout::Generations || blocks.is_empty() || last == 0 || limit == 0 {
             return Ok(0);
         }
         if std::mem::replace(&mut self.finished.pruned_blocks, blocks) != blocks {

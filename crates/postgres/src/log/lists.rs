@@ -11,7 +11,7 @@ use handfast_log::{
 };
 use tokio_postgres::Row;
 
-use self::queries::{ANY_NAME, BY_NAME, END_OF_WALK, MARKS, Query, SCAN};
+use self::queries::{ANY_NAME, BY_NAME, END_OF_WALK, MARKS, QueryByLayout, SCAN};
 use super::{
     export::Exporting,
     rows::{self, Rows, number},
@@ -19,7 +19,7 @@ use super::{
 use crate::{
     args::{Arg, arg, capped},
     reader::Reader,
-    schema::Layout,
+    schema::LogLayout,
 };
 
 mod queries;
@@ -62,8 +62,13 @@ impl Lists {
     }
 
     /// Reads with the query's text for the store's layout.
-    fn query(&self, read: Read, query: &Query, args: &[Arg<'_>]) -> Result<Vec<Row>, LogError> {
-        let is_current = || self.reader.tenure().database().layout() == Layout::Generations;
+    fn query(
+        &self,
+        read: Read,
+        query: &QueryByLayout,
+        args: &[Arg<'_>],
+    ) -> Result<Vec<Row>, LogError> {
+        let is_current = || self.reader.tenure().database().layout() == LogLayout::Generations;
         if !is_current() {
             let rows = read(&self.reader, query.unmigrated, args)?;
             // Only a check afterwards proves that no stream had moved out of its sight.
@@ -79,8 +84,8 @@ impl Lists {
         if !self.reader.has_others() {
             return Ok(false);
         }
-        let rows = self.reader.read(&format!("SELECT {}", Layout::SQL), &[])?;
-        Ok(rows.iter().any(|row| Layout::of(row, 0) == Layout::Generations))
+        let rows = self.reader.read(&format!("SELECT {}", LogLayout::SQL), &[])?;
+        Ok(rows.iter().any(|row| LogLayout::of(row, 0) == LogLayout::Generations))
     }
 
     fn is_too_long(&self) -> Result<bool, LogError> {

@@ -45,8 +45,9 @@ SET jit = off AS $$
 DECLARE
     -- A larger stream stays in `stream`: to write it again would cost more than its index entries.
     bundle_bytes_max CONSTANT integer := 16384;
-    bundle_records_max CONSTANT integer := 256;
-    generations smallint[] := {s}.generations(_kind);
+    bundle_rows_max CONSTANT integer := 256;
+    has_generations boolean := {s}.generations(_kind) <> '{}';
+    generations smallint[];
     reopened tid[];
     finished_changes integer[];
     ids bigint[];
@@ -54,7 +55,8 @@ DECLARE
     _name bytea;
     cut record;
 BEGIN
-    IF generations <> '{}' AND unchecked <> '{}' THEN
+    IF has_generations AND unchecked <> '{}' THEN
+        generations := {s}.generations_of(_kind, unchecked);
         SELECT array_agg(f.ctid) INTO reopened FROM unnest(unchecked) AS wanted, LATERAL (
             SELECT ctid FROM {s}.finished
             WHERE generation = ANY (generations) AND kind = _kind AND name = wanted
@@ -69,7 +71,7 @@ BEGIN
         SELECT id, first_version INTO cut FROM {s}.stream WHERE kind = _kind AND name = _name;
         DELETE FROM {s}.record WHERE stream = cut.id AND version >= cut.first_version;
     END LOOP;
-    IF generations <> '{}' AND false = ANY (opens) THEN
+    IF has_generations AND false = ANY (opens) THEN
         WITH finishing AS MATERIALIZED (
             SELECT change, was.id, was.ctid AS address, was.first_position, was.first_version,
                 CASE WHEN was.id IS NULL THEN marks[change] ELSE was.mark END AS mark,
@@ -92,10 +94,10 @@ BEGIN
                     string_agg({s}.bundled(position, at_ms, body), '' ORDER BY version)
                         FILTER (WHERE length(body) <= bundle_bytes_max) AS bundle
                 FROM (
-                    SELECT * FROM {s}.record WHERE stream = was.id LIMIT bundle_records_max
+                    SELECT * FROM {s}.record WHERE stream = was.id LIMIT bundle_rows_max
                 ) AS first_rows
             ) AS earlier
-            WHERE earlier.row_count < bundle_records_max
+            WHERE earlier.row_count < bundle_rows_max
                 AND earlier.bytes + length(added.bundle) <= bundle_bytes_max
         ), added_rows AS (
             INSERT INTO {s}.finished (

@@ -64,6 +64,30 @@ LANGUAGE sql IMMUTABLE AS $$
     }'::smallint[] ELSE '{}' END
 $$;
 
+-- The generations that may have one of these names. One search of each then serves all the names, if
+-- they rise with time as the SDKs' own do. Its plan needs the settings that its callers have.
+CREATE OR REPLACE FUNCTION {s}.generations_of(_kind smallint, names bytea[]) RETURNS smallint[]
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    lowest bytea := names[1];
+    highest bytea := names[1];
+    _name bytea;
+BEGIN
+    IF cardinality(names) < 4 THEN
+        RETURN {s}.generations(_kind);
+    END IF;
+    FOREACH _name IN ARRAY names LOOP
+        lowest := least(lowest, _name);
+        highest := greatest(highest, _name);
+    END LOOP;
+    RETURN ARRAY(
+        SELECT f.generation FROM unnest({s}.generations(_kind)) AS wanted, LATERAL (
+            SELECT generation FROM {s}.finished
+            WHERE generation = wanted AND kind = _kind AND name BETWEEN lowest AND highest LIMIT 1
+        ) AS f
+    );
+END $$;
+
 -- Two functions with an ordered subquery for each generation. Callers inline them, and PostgreSQL
 -- then merges the subqueries row by row, where it would otherwise sort all their rows.
 DO $do$

@@ -10,6 +10,8 @@ RETURNS TABLE (
 ) LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan
 SET jit = off AS $$
+DECLARE
+    generations smallint[] := {s}.generations_of(_kind, names);
 BEGIN
     RETURN QUERY
         SELECT n.place, s.first_version, s.last_version, r.position, r.version, r.at_ms, r.body
@@ -21,7 +23,7 @@ BEGIN
             UNION ALL
             SELECT NULL, f.first_version, f.last_version, f.last_position, f.changed_at_ms, f.bundle
             FROM {s}.finished f
-            WHERE f.generation = ANY ({s}.generations(_kind)) AND f.kind = _kind AND f.name = n.name
+            WHERE f.generation = ANY (generations) AND f.kind = _kind AND f.name = n.name
             LIMIT 1
         ) AS s
         LEFT JOIN LATERAL (

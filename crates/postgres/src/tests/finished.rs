@@ -115,7 +115,8 @@ fn streams_that_finish_and_reopen_in_any_generation_read_as_in_memory() {
 
 #[test]
 fn plans_that_were_made_for_empty_tables_read_little_of_full_ones() {
-    const CALLS: [&str; 12] = [
+    const CALLS: [&str; 13] = [
+        "pages(1::smallint, '{n1, n2, n3, n4, new}', 0, 9)",
         "pages(1::smallint, '{n77, new}', 0, 9)",
         "marked(1::smallint, '!n77')",
         "tail(1::smallint, 2999, 9)",

@@ -128,6 +128,11 @@ fn a_large_log_is_listed_in_bounded_pages_and_moves_whole() {
     let mut moved: Vec<_> = iter::from_fn(|| export.next().unwrap()).collect();
     for items in [&mut items, &mut moved] {
         items.retain(|item| !matches!(item, LogItem::Head(_)));
+        // Each stream is followed by its one record, and streams come in no particular order.
+        items.as_chunks_mut::<2>().0.sort_by_key(|[_, record]| match record {
+            LogItem::Record(entry) => entry.position,
+            other => panic!("{other:?}"),
+        });
     }
     assert!(items.len() as u64 == 2 * WALK_MAX + 2 && moved == items);
 }

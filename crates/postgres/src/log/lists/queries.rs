@@ -1,7 +1,7 @@
 //! The queries of lists that differ between the layouts of a store.
 
 /// One query. Both texts have the same parameters and columns.
-pub(super) struct Query {
+pub(super) struct QueryByLayout {
     /// For a store with the table `finished`.
     pub current: &'static str,
     /// For a store that is not migrated yet.
@@ -27,7 +27,7 @@ macro_rules! scan {
 }
 
 /// A page of a list, from all streams of the log.
-pub(super) const SCAN: Query = Query {
+pub(super) const SCAN: QueryByLayout = QueryByLayout {
     current: scan!(
         "(SELECT kind, name, state, label, is_open, changed_at_ms, last_position FROM {s}.stream \
         UNION ALL SELECT kind, name, state, label, false, changed_at_ms, last_position \
@@ -37,14 +37,14 @@ pub(super) const SCAN: Query = Query {
 };
 
 /// The name at which a page by names stops looking.
-pub(super) const END_OF_WALK: Query = Query {
+pub(super) const END_OF_WALK: QueryByLayout = QueryByLayout {
     current: "SELECT * FROM {s}.end_of_walk($1, $2, $3, $4) AS name",
     unmigrated: "SELECT name FROM {s}.stream WHERE kind = $1 AND name >= $2 AND name < $3 \
         ORDER BY name DESC OFFSET $4 LIMIT 1",
 };
 
 /// The subquery's `OFFSET` keeps the filters from choosing another index than that of names.
-pub(super) const BY_NAME: Query = Query {
+pub(super) const BY_NAME: QueryByLayout = QueryByLayout {
     current: "SELECT * FROM {s}.list_by_name($1, $2, $3, $4, $5, $6, $7, $8, $9)",
     unmigrated: "SELECT name, state, label, is_open, changed_at_ms, last_position FROM ( \
             SELECT * FROM {s}.stream WHERE kind = $1 AND name >= $2 AND name < $3 \
@@ -58,7 +58,7 @@ pub(super) const BY_NAME: Query = Query {
 
 /// A page of marks in one row, because a row for each stream would take ten times the memory. Pages
 /// go by name, which a stream keeps when it changes between two of them.
-pub(super) const MARKS: Query = Query {
+pub(super) const MARKS: QueryByLayout = QueryByLayout {
     current: "SELECT * FROM {s}.marks_below($1, $2, $3)",
     unmigrated: "SELECT array_agg(name), array_agg(coalesce(mark, '')) FROM ( \
         SELECT name, mark FROM {s}.stream WHERE kind = $1 AND name < $2 \
@@ -66,7 +66,7 @@ pub(super) const MARKS: Query = Query {
 };
 
 /// One of the names in a range. The order makes every plan use the index of names.
-pub(super) const ANY_NAME: Query = Query {
+pub(super) const ANY_NAME: QueryByLayout = QueryByLayout {
     current: "SELECT * FROM {s}.any_name($1, $2, $3)",
     unmigrated: "SELECT name FROM {s}.stream WHERE kind = $1 AND name >= $2 AND name < $3 \
         ORDER BY name LIMIT 1",
