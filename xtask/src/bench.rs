@@ -109,7 +109,8 @@ pub struct Options {
     /// A `handfast-bench` to run instead of the one that is built.
     #[arg(long)]
     bench_binary: Option<std::path::PathBuf>,
-    /// An earlier `handfast`, with which `isolation` and `cluster/steady` compare this one.
+    /// An earlier `handfast`, with which `isolation`, `one-caller`, `cluster/sagas` and
+    /// `cluster/steady` compare this one.
     #[arg(long)]
     earlier: Option<std::path::PathBuf>,
     /// The build to measure.

@@ -15,13 +15,13 @@ mod service;
 pub mod stored;
 mod systems;
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, sync::Arc};
 
 use crate::{Args, Line, Result, figure, median, node::Process};
 pub use in_flight::{Held, run as in_flight};
 pub use ledger::Ledger;
-use load::{Answers, Round};
-pub use load::{Ask, Connection, Gid, Load, Pace};
+use load::Answers;
+pub use load::{Ask, Connection, Gid, Load, Pace, Round};
 pub use parts::{call_ms, sync_ms};
 pub use peers::start_dbos;
 pub use service::Service;
@@ -114,7 +114,29 @@ impl Measured {
     }
 }
 
-fn middle(rounds: &[Round], figure: fn(&Round) -> f64) -> f64 {
+/// Lets two loads take short turns, after a warm-up, since the machine's speed drifts within a
+/// round. Returns the turns of each.
+pub async fn take_turns(
+    args: &Args,
+    loads: [&Arc<Load>; 2],
+    clients: usize,
+) -> Result<[Vec<Round>; 2]> {
+    const TURNS_OF_ROUND: usize = 8;
+    for load in loads {
+        load.round(clients, Pace::Done, WARM_UP_SECONDS).await?;
+    }
+    let seconds = args.seconds / TURNS_OF_ROUND as f64;
+    let mut turns = [Vec::new(), Vec::new()];
+    for _ in 0..args.rounds * TURNS_OF_ROUND {
+        for (load, turns) in loads.into_iter().zip(&mut turns) {
+            turns.push(load.round(clients, Pace::Done, seconds).await?);
+        }
+    }
+    Ok(turns)
+}
+
+/// The median of a figure of these rounds.
+pub fn middle(rounds: &[Round], figure: fn(&Round) -> f64) -> f64 {
     median(rounds.iter().map(figure).collect())
 }
 

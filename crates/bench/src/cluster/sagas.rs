@@ -17,12 +17,7 @@ pub async fn run(args: &Args, store: &Store) -> Result<Vec<Line>> {
         eprintln!("NOT MEASURED: dtmrs, PostgreSQL: dtmrs is not installed");
     }
     let [mut direct, mut forwarded, mut alone, mut rival] = [const { Vec::new() }; 4];
-    let [mut earlier_direct, mut earlier_alone] = [const { Vec::new() }; 2];
     for _ in 0..args.rounds {
-        if let Some(earlier) = &args.earlier {
-            earlier_alone.push(on_directory(args, earlier).await?);
-            earlier_direct.push(on_store(args, earlier, store).await?[0]);
-        }
         alone.push(on_directory(args, &args.binary).await?);
         let [at_owner, at_standby] = on_store(args, &args.binary, store).await?;
         direct.push(at_owner);
@@ -45,23 +40,30 @@ pub async fn run(args: &Args, store: &Store) -> Result<Vec<Line>> {
         ..line("the owner", direct.clone(), "≥ 0.8; floor 0.6")
     };
     let mut lines = vec![
-        line("the owner", direct.clone(), "≥ 5; floor 2"),
+        line("the owner", direct, "≥ 5; floor 2"),
         line("a standby", forwarded, "none"),
         against_directory,
     ];
-    if args.earlier.is_some() {
-        lines.push(Line {
-            yardstick: median(earlier_direct.clone()),
-            unit: "sagas/s, against the earlier program's owner",
-            ..line("the owner", direct, "≥ 1.2; floor 0.9")
-        });
-        lines.push(Line {
-            yardstick: median(earlier_alone),
-            unit: "sagas/s, against the earlier program on a data directory",
-            ..line("the earlier program's owner", earlier_direct, "none")
-        });
+    if let Some(earlier) = &args.earlier {
+        let [ours, yardstick] = beside_earlier(args, store, earlier).await?;
+        let unit = "sagas/s, against the earlier program's owner";
+        lines.push(Line { yardstick, unit, ..line("the owner", vec![ours], "≥ 1.2; floor 0.9") });
     }
     Ok(lines)
+}
+
+/// Sagas per second at the owners of both programs, which take turns. Each has servers of its own.
+async fn beside_earlier(args: &Args, store: &Store, earlier: &Path) -> Result<[f64; 2]> {
+    let service = Service::start(CLIENTS)?;
+    let flags = vec![format!("--resource={}", service.resource())];
+    let earlier_store = Store::start()?;
+    let our_nodes = Nodes::start_program(&args.binary, store, flags.clone(), 3).await?;
+    let their_nodes = Nodes::start_program(earlier, &earlier_store, flags, 3).await?;
+    let ours = Load::new(our_nodes.port(NodeRole::Owner).await?, HANDFAST, &service);
+    let theirs = Load::new(their_nodes.port(NodeRole::Owner).await?, HANDFAST, &service);
+    let turns = saga::take_turns(args, [&ours, &theirs], CLIENTS).await?;
+    service.verify(ours.told() + theirs.told()).await?;
+    Ok(turns.map(|turns| saga::middle(&turns, |turn| turn.per_second)))
 }
 
 /// Sagas per second at a single node with a data directory.

@@ -52,7 +52,7 @@ const UPKEEP: &str = "SELECT n_tup_ins - n_tup_del, autovacuum_count FROM pg_sta
     WHERE relname IN ('stream', 'finished') ORDER BY 1 DESC LIMIT 1";
 
 /// A spread cluster under load.
-struct Subject<'a> {
+struct LoadedCluster<'a> {
     nodes: Nodes,
     store: &'a Store,
     client: Client,
@@ -153,19 +153,19 @@ fn compared_lines(ours: &Figures, theirs: &Figures, rate: u32) -> Vec<Line> {
 /// Runs a spread cluster in which each node gets `rate` sagas a second.
 async fn measure(binary: &Path, store: &Store, rate: u32) -> Result<Figures> {
     let service = Service::start(NODES * CLIENTS_OF_NODE)?;
-    let mut subject = Subject::start(binary, store, &service).await?;
+    let mut cluster = LoadedCluster::start(binary, store, &service).await?;
     let of_period = (PERIOD * rate * NODES as u32).as_secs() as usize;
-    let empty = subject.read().await?;
-    let grown = subject.load(KEPT, of_period).await?;
-    let steady = subject.load(UNSTEADY - KEPT, of_period).await?;
-    let last = subject.load(STEADY, of_period).await?;
+    let empty = cluster.read().await?;
+    let grown = cluster.load(KEPT, of_period).await?;
+    let steady = cluster.load(UNSTEADY - KEPT, of_period).await?;
+    let last = cluster.load(STEADY, of_period).await?;
     service.verify(last.sagas as u64).await?;
-    subject.check_upkeep(of_period).await?;
+    cluster.check_upkeep(of_period).await?;
     let costs = std::array::from_fn(|cost| {
         let [before, after] = if cost == TABLES { [&empty, &grown] } else { [&steady, &last] };
         (after.costs[cost] - before.costs[cost]) / (after.sagas - before.sagas)
     });
-    let [old_run_ms, rare_label_ms] = subject.time_reads().await?;
+    let [old_run_ms, rare_label_ms] = cluster.time_reads().await?;
     Ok(Figures { costs, grown, steady, last, old_run_ms, rare_label_ms })
 }
 
@@ -175,7 +175,7 @@ impl Reading {
     }
 }
 
-impl<'a> Subject<'a> {
+impl<'a> LoadedCluster<'a> {
     async fn start(binary: &Path, store: &'a Store, service: &Service) -> Result<Self> {
         let retention = format!("--set=retention_ms={}", (PERIOD * KEPT).as_millis());
         let flags = vec![format!("--resource={}", service.resource()), retention];
@@ -205,7 +205,8 @@ impl<'a> Subject<'a> {
         }
         let reading = self.read().await?;
         let wal_mb = reading.costs[WAL] / 1e6;
-        let (periods, store_mib) = (self.periods.len(), reading.store_mib());
+        let store_mib = reading.store_mib();
+        let periods = self.periods.len();
         eprintln!("cluster: period {periods}: store {store_mib:.0} MiB, WAL {wal_mb:.0} MB");
         Ok(reading)
     }
@@ -220,7 +221,7 @@ impl<'a> Subject<'a> {
             }
             Result::Ok(())
         };
-        try_join_all(self.callers.iter_mut().enumerate().map(|caller| send(caller))).await?;
+        try_join_all(self.callers.iter_mut().enumerate().map(send)).await?;
         self.periods.push(gids);
         Ok(())
     }
