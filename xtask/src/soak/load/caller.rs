@@ -67,7 +67,8 @@ impl<'a> Caller<'a> {
     fn transaction(&mut self, body: &Value) {
         let kind = self.work.kind;
         let has_steps = matches!(kind, Kind::Saga | Kind::Undone | Kind::Locked);
-        let may_be_left = has_steps && !self.load.is_spread.load(Ordering::SeqCst);
+        let is_spread = self.load.is_spread.load(Ordering::SeqCst);
+        let may_be_left = has_steps && !is_spread;
         let is_fine = |reply: &Response| match reply.status {
             202 => may_be_left || kind == Kind::Signalled,
             200 => true,
@@ -77,7 +78,11 @@ impl<'a> Caller<'a> {
         if kind == Kind::Signalled && reply.status == 202 {
             thread::sleep(Duration::from_millis(self.random.below(2_000)));
             let call = format!("POST /v1/transactions/{}:signal", self.work.name);
-            self.send(false, &call, &json!({ "name": "go" }), &|reply| reply.status == 200);
+            // Before the spread, a wait follows the owner's clock, and the next owner's may be
+            // minutes ahead.
+            let is_fine =
+                |it: &Response| it.status == 200 || (!is_spread && it.body["code"] == "too_late");
+            self.send(false, &call, &json!({ "name": "go" }), &is_fine);
         }
         // The answer to a repeated transaction need not have the rows again.
         let results = &reply.body["results"];
