@@ -56,7 +56,8 @@ fn a_store_without_a_standby_is_refused_and_gets_no_batch() {
     let error = unusable(schema::prepare(&strict));
     assert!(error.contains("`synchronous_standby_names` is empty"), "{error}");
     assert!(error.contains("store.durability"), "{error}");
-    // As if the setting were emptied under a running owner.
+    // As if the setting were emptied under a running owner, which knows the layout.
+    strict.raise_layout(bed.0.layout());
     let tenure = Tenure::new(&strict, bed.next_epoch(), None);
     let mut log = open(&tenure);
     let appending = thread::spawn(move || append(&mut *log, "a"));
