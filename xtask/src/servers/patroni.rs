@@ -167,6 +167,9 @@ fn settings(site: &Site, etcd: &str, address: &str, api: &str) -> Result<Value> 
             "pgpass": directory.join("pgpass"),
             "parameters": { "unix_socket_directories": directory },
             "basebackup": ["no-sync", { "checkpoint": "fast" }],
+            // The other standby can be ahead of the promoted one. It must then be copied anew, or
+            // the new primary never gets a synchronous standby.
+            "remove_data_directory_on_diverged_timelines": true,
             "authentication": {
                 "superuser": { "username": "postgres" },
                 "replication": { "username": "replication", "password": "test" },
