@@ -4,7 +4,7 @@
 
   <groupId>dev.handfast</groupId>
   <artifactId>handfast-parent</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
   <packaging>pom</packaging>
   <name>Handfast for Java</name>
   <description>The Java SDK of Handfast, a transaction coordinator.</description>

@@ -22,7 +22,7 @@
     <dependency>
       <groupId>dev.handfast</groupId>
       <artifactId>handfast-spring-boot-starter</artifactId>
-      <version>0.5.0</version>
+      <version>0.6.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

@@ -5,7 +5,7 @@
   <parent>
     <groupId>dev.handfast</groupId>
     <artifactId>handfast-parent</artifactId>
-    <version>0.5.0</version>
+    <version>0.6.0</version>
   </parent>
 
   <artifactId>handfast-spring-boot3-tests</artifactId>

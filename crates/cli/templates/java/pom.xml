@@ -16,7 +16,7 @@
     <dependency>
       <groupId>dev.handfast</groupId>
       <artifactId>handfast-core</artifactId>
-      <version>0.5.0</version>
+      <version>0.6.0</version>
     </dependency>
     <dependency>
       <groupId>tools.jackson.core</groupId>

@@ -157,7 +157,7 @@ class Link:
         self.ca_file: str | None = None
         # How the token's gids must begin; empty until the node has refused one.
         self.gid_prefix = ""
-        self._headers = {"user-agent": "handfast-python/0.5.0"}
+        self._headers = {"user-agent": "handfast-python/0.6.0"}
         self._token = None if token is None else Token(token)
         self._probed = [float("-inf")] * len(bases)
         self._silences = [0] * len(bases)
