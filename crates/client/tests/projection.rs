@@ -255,6 +255,8 @@ fn the_first_schema_of_a_search_path_gets_its_own_positions() {
         let options = first.pool.connect_options().as_ref().clone();
         let pool = Pool::connect_lazy_with(options.options([("search_path", path)]));
         let second = World::<sqlx::Postgres> { hf, bed, pool, tag: first.tag.clone() };
+        // Its tables have the names of the shared ones.
+        second.projector::<1>(None).catch_up().await.unwrap();
         // With the shared table of positions, this version would replace the shared one.
         second.projector::<2>(None).catch_up().await.unwrap();
         second.shows(5, 2);

@@ -64,7 +64,11 @@ DO $$ DECLARE grants text; BEGIN
 DROP VIEW IF EXISTS "{view}";
 
 -- name: drop_table
-DROP TABLE IF EXISTS {table};
+-- Only from the schema in which it would be created. A later one in the search path may have
+-- another application's table of that name.
+DO $$ BEGIN
+        EXECUTE format('DROP TABLE IF EXISTS %s.{table}', quote_ident(current_schema()));
+    END $$;
 
 -- name: finish
 DELETE FROM handfast_projection WHERE name = '{name}' AND version < {version};

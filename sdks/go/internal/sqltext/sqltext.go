@@ -121,7 +121,7 @@ var Projection = map[string]map[string][]string{
 			"DROP VIEW IF EXISTS \"{view}\"",
 		},
 		"drop_table": {
-			"DROP TABLE IF EXISTS {table}",
+			"DO $$ BEGIN\n        EXECUTE format('DROP TABLE IF EXISTS %s.{table}', quote_ident(current_schema()));\n    END $$",
 		},
 		"finish": {
 			"DELETE FROM handfast_projection WHERE name = '{name}' AND version < {version}",

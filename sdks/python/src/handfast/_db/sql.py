@@ -156,7 +156,7 @@ PROJECTION: dict[str, dict[str, list[str]]] = {
             "DROP VIEW IF EXISTS \"{view}\""
         ],
         "drop_table": [
-            "DROP TABLE IF EXISTS {table}"
+            "DO $$ BEGIN\n        EXECUTE format('DROP TABLE IF EXISTS %s.{table}', quote_ident(current_schema()));\n    END $$"
         ],
         "finish": [
             "DELETE FROM handfast_projection WHERE name = '{name}' AND version < {version}",
