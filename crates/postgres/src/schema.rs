@@ -95,6 +95,12 @@ impl LogLayout {
     pub(crate) const SQL: &str = "(SELECT count(*) FROM pg_catalog.pg_class WHERE relname IN \
         ('stream_label', 'finished') AND relnamespace = '{s}'::regnamespace)";
 
+    /// Asks for the layout with `query`, which runs a statement without arguments.
+    pub(crate) fn ask<E>(query: impl FnOnce(&str) -> Result<Vec<Row>, E>) -> Result<Self, E> {
+        let rows = query(&format!("SELECT {}", Self::SQL))?;
+        Ok(rows.first().map_or(Self::Plain, |row| Self::of(row, 0)))
+    }
+
     /// Reads the value of [`LogLayout::SQL`].
     pub(crate) fn of(row: &Row, column: usize) -> Self {
         match row.get::<_, i64>(column) {
@@ -213,9 +219,7 @@ pub(crate) fn prepare_as(database: &Database, new: u32) -> Result<Meta, LogError
     let name = settings.cluster.as_ref().map_or(made_up.as_str(), Cluster::as_str);
     let args = [arg(&settings.accept_unreplicated), arg(&name)];
     database.query("SELECT {s}.initialize($1, $2)", &args)?;
-    for row in database.query(&format!("SELECT {}", LogLayout::SQL), &[])? {
-        database.raise_layout(LogLayout::of(&row, 0));
-    }
+    database.raise_layout(LogLayout::ask(|sql| database.query(sql, &[]))?);
     let meta = read_meta(database)?;
     match &settings.cluster {
         // A restore may not have written the name yet, and the caller refuses this state.

@@ -78,8 +78,8 @@ impl Migration {
         let args = [arg(&self.database.settings().accept_unreplicated)];
         self.link.follow_primary();
         let wait = Wait::up_to(ANSWER_WITHIN);
-        let unconfirmed = self.link.query(&format!("SELECT {}", LogLayout::SQL), &[], wait)?;
-        if unconfirmed.iter().any(|row| LogLayout::of(row, 0) > self.database.layout()) {
+        let unconfirmed = LogLayout::ask(|sql| self.link.query(sql, &[], wait))?;
+        if unconfirmed > self.database.layout() {
             for row in self.link.query(&sql, &args, wait)? {
                 self.database.raise_layout(LogLayout::of(&row, 0));
             }

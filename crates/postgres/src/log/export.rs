@@ -77,8 +77,8 @@ impl Exporting {
         let later = |note: AgeNote| AgeNote { open_ms: note.open_ms + later_ms, ..note };
         items.extend(ages.iter().map(rows::age).map(later).map(LogItem::Age));
         items.extend(rows.names(&held)?.into_iter().map(LogItem::Held));
-        let layout = snapshot.query(&format!("SELECT {}", LogLayout::SQL), &[])?;
-        let has_finished = layout.iter().any(|row| LogLayout::of(row, 0) == LogLayout::Generations);
+        let layout = LogLayout::ask(|sql| snapshot.query(sql, &[]))?;
+        let has_finished = layout == LogLayout::Generations;
         snapshot.query(&[CURSOR, if has_finished { FINISHED } else { "" }].concat(), &args)?;
         Ok(Self {
             snapshot: Some(snapshot),

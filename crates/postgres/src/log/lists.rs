@@ -84,8 +84,7 @@ impl Lists {
         if !self.reader.has_others() {
             return Ok(false);
         }
-        let rows = self.reader.read(&format!("SELECT {}", LogLayout::SQL), &[])?;
-        Ok(rows.iter().any(|row| LogLayout::of(row, 0) == LogLayout::Generations))
+        Ok(LogLayout::ask(|sql| self.reader.read(sql, &[]))? == LogLayout::Generations)
     }
 
     fn is_too_long(&self) -> Result<bool, LogError> {

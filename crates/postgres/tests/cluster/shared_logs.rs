@@ -203,6 +203,22 @@ fn a_stream_ages_by_the_owners_time_and_only_its_holder_prunes_it() {
 }
 
 #[test]
+fn a_large_stream_is_removed_only_by_the_share_that_still_has_its_block() {
+    let bed = spread(Bed::new());
+    let mut one = Holder::of(&bed.node("one"), &["a"]);
+    let two = Holder::of(&bed.node("two"), &["b"]);
+    // Too large for `finished`, so it stays in `stream`.
+    one.log.append(&closed(&[("a", 10_000)]), 1).unwrap();
+    let streams_after_removal_by = |holder: &Holder| {
+        let arguments = format!("1::smallint, {}, 99999, ARRAY['a'::bytea]", holder.share.epoch());
+        bed.sql(&format!("SELECT {{s}}.remove_own_streams({arguments})"));
+        bed.sql("SELECT count(*) FROM {s}.stream")
+    };
+    assert_eq!(streams_after_removal_by(&two), "1");
+    assert_eq!(streams_after_removal_by(&one), "0");
+}
+
+#[test]
 fn a_delivery_keeps_its_place_and_its_turn_across_shares() {
     let bed = spread(Bed::new());
     let mut one = Holder::of(&bed.node("one"), &["a", "c"]);
