@@ -1,15 +1,10 @@
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
-import dev.handfast.AbortedException;
-import dev.handfast.Branch;
-import dev.handfast.Call;
 import dev.handfast.Handfast;
 import dev.handfast.Message;
 import dev.handfast.OutboxDelivery;
-import dev.handfast.ProblemException;
-import dev.handfast.Responses;
-import dev.handfast.Template;
 import dev.handfast.saga.Saga;
+import dev.handfast.saga.SagaCall;
 import dev.handfast.saga.Worker;
 import dev.handfast.service.Database;
 import dev.handfast.service.Refused;
@@ -20,15 +15,18 @@ import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
 import java.time.Duration;
-import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Executors;
 import java.util.function.BiFunction;
 import javax.sql.DataSource;
 import org.postgresql.ds.PGSimpleDataSource;
 
-/** The order as a saga in code, and returns with an outbox. It needs the SDK and PostgreSQL. */
+/** Saves each order and starts its saga in one commit. It needs the SDK and PostgreSQL. */
 public class Shop {
+  static final String SAVE_ORDER =
+      "INSERT INTO orders VALUES (?, 'pending') ON CONFLICT DO NOTHING";
+  static final String CONFIRM = "UPDATE orders SET status = 'confirmed' WHERE gid = ?";
+  static final String REJECT = "UPDATE orders SET status = 'rejected' WHERE gid = ?";
   static final String TAKE = "UPDATE stock SET free = free - 1 WHERE item = ? AND free > 0";
   static final String PUT_BACK = "UPDATE stock SET free = free + 1 WHERE item = ?";
   static final String FIND = "SELECT 1 FROM stock WHERE item = ?";
@@ -46,13 +44,6 @@ public class Shop {
   static Saga<Order> checkout(Database database) {
     var checkout = Saga.of("checkout", 1, Order.class).deadline(Duration.ofDays(1));
     checkout.edition(2027);
-    var payment =
-        Map.of("card", Template.of("{{input.card}}"), "amount", Template.of("{{input.amount}}"));
-    checkout.add(
-        Branch.step("charge", "payments")
-            .action(Call.of("POST /charges").body(payment))
-            .undo(Call.of("POST /refunds"))
-            .responses(Responses.create().refused(402)));
     checkout
         .transaction(
             "reserve",
@@ -63,28 +54,39 @@ public class Shop {
               }
             })
         .undo((db, call, output) -> update(db, PUT_BACK, call.input().item()));
-    var parcel = Map.of("address", Template.of("{{input.address}}"));
-    return checkout.add(
-        Branch.step("book", "courier")
-            .action(Call.of("POST /bookings").body(parcel))
-            .undo(Call.of("POST /cancellations")));
+    checkout.external("charge", Shop::charge).undo(Shop::refund);
+    checkout.afterCommit("confirm", database, (db, call) -> update(db, CONFIRM, call.gid()));
+    checkout.afterAbort("reject", database, (db, call) -> update(db, REJECT, call.gid()));
+    return checkout;
   }
 
-  static Response place(Saga<Order> checkout, String gid, Order order) {
+  // These two print what a real shop would ask its payment provider for.
+  static void charge(SagaCall<Order> call) {
+    if (call.input().card().equals("declined")) {
+      throw new Refused("the card is declined");
+    }
+    System.out.println("charge " + call.input().amount() + " with the key " + call.key());
+  }
+
+  static void refund(SagaCall<Order> call) {
+    System.out.println("refund any charge with the key " + call.key());
+  }
+
+  static Response place(DataSource source, Saga<Order> checkout, String gid, Order order) {
     boolean hasAmount = order.amount() != null && order.amount() > 0;
     if (isEmpty(order.card()) || !hasAmount || isEmpty(order.item()) || isEmpty(order.address())) {
       return new Response(400, "an order needs a card, an amount above 0, an item and an address");
     }
-    try {
-      checkout.run(hf, gid, order);
-      return new Response(200, "ordered");
-    } catch (AbortedException aborted) {
-      return new Response(409, "not ordered: " + aborted.branch().orElse("it") + " failed");
-    } catch (ProblemException problem) {
-      if (!problem.code().equals("other_content")) {
-        throw problem;
+    try (Connection db = source.getConnection()) {
+      db.setAutoCommit(false);
+      if (update(db, SAVE_ORDER, gid) == 0) {
+        return new Response(200, "accepted before");
       }
-      return new Response(422, "another order has this gid");
+      checkout.start(hf.withCommit(db), gid, order);
+      db.commit();
+      return new Response(200, "accepted");
+    } catch (SQLException error) {
+      throw new IllegalStateException(error);
     }
   }
 
@@ -163,7 +165,8 @@ public class Shop {
 
     HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 8080), 0);
     server.createContext(
-        "/orders/", call -> serve(call, Order.class, (gid, body) -> place(checkout, gid, body)));
+        "/orders/",
+        call -> serve(call, Order.class, (gid, body) -> place(source, checkout, gid, body)));
     server.createContext(
         "/returns/", call -> serve(call, Return.class, (gid, body) -> takeBack(source, gid, body)));
     server.setExecutor(Executors.newCachedThreadPool());

@@ -1,4 +1,4 @@
-"""The order as a saga in code, and returns with an outbox. It needs the SDK and PostgreSQL."""
+"""Saves each order and starts its saga in one commit. It needs the SDK and PostgreSQL."""
 
 import os
 from dataclasses import dataclass
@@ -8,8 +8,11 @@ from typing import Any, NoReturn
 import psycopg
 from flask import Flask, Response, abort, request
 
-from handfast import Aborted, BadRequest, Handfast, Refused, Saga, Template
+from handfast import Handfast, Refused, Saga
 
+SAVE_ORDER = "INSERT INTO orders VALUES (%s, 'pending') ON CONFLICT DO NOTHING"
+CONFIRM = "UPDATE orders SET status = 'confirmed' WHERE gid = %s"
+REJECT = "UPDATE orders SET status = 'rejected' WHERE gid = %s"
 TAKE = "UPDATE stock SET free = free - 1 WHERE item = %s AND free > 0"
 PUT_BACK = "UPDATE stock SET free = free + 1 WHERE item = %s"
 FIND = "SELECT 1 FROM stock WHERE item = %s"
@@ -25,14 +28,6 @@ class Order:
 
 
 checkout = Saga("checkout", version=1, edition=2027, input=Order, deadline="1d")
-checkout.step(
-    "charge",
-    "payments",
-    "POST /charges",
-    body={"card": Template("{{input.card}}"), "amount": Template("{{input.amount}}")},
-    undo="POST /refunds",
-    responses={"refused": [402]},
-)
 
 
 @checkout.transaction
@@ -46,47 +41,58 @@ def release(input: Order, db: psycopg.Connection) -> None:
     db.execute(PUT_BACK, [input.item])
 
 
-checkout.step(
-    "book",
-    "courier",
-    "POST /bookings",
-    body={"address": Template("{{input.address}}")},
-    undo="POST /cancellations",
-)
+# These two print what a real shop would ask its payment provider for.
+@checkout.external
+def charge(input: Order, key: str) -> None:
+    if input.card == "declined":
+        raise Refused("the card is declined")
+    print(f"charge {input.amount} with the key {key}", flush=True)
+
+
+@charge.undo
+def refund(key: str) -> None:
+    print(f"refund any charge with the key {key}", flush=True)
+
+
+@checkout.after_commit
+def confirm(gid: str, db: psycopg.Connection) -> None:
+    db.execute(CONFIRM, [gid])
+
+
+@checkout.after_abort
+def reject(gid: str, db: psycopg.Connection) -> None:
+    db.execute(REJECT, [gid])
+
 
 connect = partial(psycopg.connect, os.environ["DATABASE"])
 app, hf = Flask(__name__), Handfast(edition=2027)
 
 
-def reject(status: int, cause: str) -> NoReturn:
+def refuse(status: int, cause: str) -> NoReturn:
     abort(Response(f"{cause}\n", status, mimetype="text/plain"))
 
 
 def field(name: str, kind: type) -> Any:
     body = request.get_json(silent=True)
     if not isinstance(body, dict):
-        reject(400, "the body is not a JSON object")
+        refuse(400, "the body is not a JSON object")
     if type(body.get(name)) is not kind or not body[name]:
-        reject(400, f"{name} is missing or invalid")
+        refuse(400, f"{name} is missing or invalid")
     return body[name]
 
 
 # After any other error, the client gets 500, and can safely repeat its request.
 @app.put("/orders/<gid>")
-def place(gid: str) -> tuple[str, int]:
+def place(gid: str) -> str:
     card, amount = field("card", str), field("amount", int)
     order = Order(card, amount, field("item", str), field("address", str))
     if amount < 0:
-        reject(400, "amount is negative")
-    try:
-        hf.run_saga(checkout, order, gid)
-    except Aborted as aborted:
-        return f"not ordered: {aborted.branch} failed\n", 409
-    except BadRequest as error:
-        if error.code != "other_content":
-            raise
-        reject(422, "another order has this gid")
-    return "ordered\n", 200
+        refuse(400, "amount is negative")
+    with connect() as db:
+        if db.execute(SAVE_ORDER, [gid]).rowcount == 0:
+            return "accepted before\n"
+        hf.with_commit(db).start_saga(checkout, order, gid)
+    return "accepted\n"
 
 
 @app.put("/returns/<gid>")
@@ -95,7 +101,7 @@ def take_back(gid: str) -> str:
     item = field("item", str)
     with connect() as db:
         if db.execute(FIND, [item]).fetchone() is None:
-            reject(404, "no such item")
+            refuse(404, "no such item")
         if db.execute(SAVE_RETURN, [gid]).rowcount == 0:
             return "returned before\n"
         db.execute(PUT_BACK, [item])

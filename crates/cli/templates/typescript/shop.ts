@@ -1,18 +1,13 @@
-// The order as a saga in code, and returns with an outbox. It needs the SDK and PostgreSQL.
+// Saves each order and starts its saga in one commit. It needs the SDK and PostgreSQL.
 
 import express, { type ErrorRequestHandler } from "express";
-import {
-  AbortedError,
-  Handfast,
-  localTransaction,
-  ProblemError,
-  Refusal,
-  saga,
-  template,
-} from "handfast";
+import { Handfast, localTransaction, Refusal, saga } from "handfast";
 import pg from "pg";
 import { z } from "zod";
 
+const SAVE_ORDER = "INSERT INTO orders VALUES ($1, 'pending') ON CONFLICT DO NOTHING";
+const CONFIRM = "UPDATE orders SET status = 'confirmed' WHERE gid = $1";
+const REJECT = "UPDATE orders SET status = 'rejected' WHERE gid = $1";
 const TAKE = "UPDATE stock SET free = free - 1 WHERE item = $1 AND free > 0";
 const PUT_BACK = "UPDATE stock SET free = free + 1 WHERE item = $1";
 const FIND = "SELECT 1 FROM stock WHERE item = $1";
@@ -34,16 +29,6 @@ const checkout = saga("checkout", {
   deadline: "1d",
   pool,
 })
-  .branch("charge", {
-    resource: "payments",
-    kind: "step",
-    do: {
-      call: "POST /charges",
-      body: { card: template("{{input.card}}"), amount: template("{{input.amount}}") },
-    },
-    undo: "POST /refunds",
-    responses: { refused: [402] },
-  })
   .transaction("reserve", {
     async do({ input, db }) {
       const { rowCount } = await db.query(TAKE, [input.item]);
@@ -51,28 +36,36 @@ const checkout = saga("checkout", {
     },
     undo: ({ input, db }) => db.query(PUT_BACK, [input.item]),
   })
-  .branch("book", {
-    resource: "courier",
-    kind: "step",
-    do: { call: "POST /bookings", body: { address: template("{{input.address}}") } },
-    undo: "POST /cancellations",
+  // These two print what a real shop would ask its payment provider for.
+  .external("charge", {
+    do({ input, key }) {
+      if (input.card === "declined") throw new Refusal("the card is declined");
+      console.log(`charge ${input.amount} with the key ${key}`);
+    },
+    undo: ({ key }) => console.log(`refund any charge with the key ${key}`),
+  })
+  .afterCommit("confirm", {
+    async do({ gid, db }) {
+      await db.query(CONFIRM, [gid]);
+    },
+  })
+  .afterAbort("reject", {
+    async do({ gid, db }) {
+      await db.query(REJECT, [gid]);
+    },
   });
 
 const app = express();
 
 // After any other error, the client gets 500, and can safely repeat its request.
 app.put("/orders/:gid", express.json(), async ({ params: { gid }, body }, response) => {
-  try {
-    await hf.saga(checkout, { gid, input: Order.parse(body) });
-    response.send("ordered\n");
-  } catch (error) {
-    if (error instanceof ProblemError && error.code === "other_content") {
-      response.status(422).type("text").send("another order has this gid\n");
-      return;
-    }
-    if (!(error instanceof AbortedError)) throw error;
-    response.status(409).send(`not ordered: ${error.branch} failed\n`);
-  }
+  const input = Order.parse(body);
+  const isNew = await localTransaction(pool, async (db) => {
+    if ((await db.query(SAVE_ORDER, [gid])).rowCount === 0) return false;
+    await hf.withCommit(db).startSaga(checkout, { gid, input });
+    return true;
+  });
+  response.send(isNew ? "accepted\n" : "accepted before\n");
 });
 
 app.put("/returns/:gid", express.json(), async ({ params, body }, response) => {

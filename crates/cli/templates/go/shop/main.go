@@ -1,4 +1,4 @@
-// The order as a saga in code, and returns with an outbox. It needs the SDK and PostgreSQL.
+// Saves each order and starts its saga in one commit. It needs the SDK and PostgreSQL.
 package main
 
 import (
@@ -19,6 +19,8 @@ import (
 )
 
 const (
+	saveOrder  = "INSERT INTO orders VALUES ($1, 'pending') ON CONFLICT DO NOTHING RETURNING gid"
+	setStatus  = "UPDATE orders SET status = $2 WHERE gid = $1"
 	take       = "UPDATE stock SET free = free - 1 WHERE item = $1 AND free > 0 RETURNING free"
 	putBack    = "UPDATE stock SET free = free + 1 WHERE item = $1"
 	find       = "SELECT EXISTS (SELECT 1 FROM stock WHERE item = $1)"
@@ -53,20 +55,10 @@ func newCheckout() *handfast.Saga[Order] {
 	saga := handfast.NewSaga[Order](handfast.SagaConfig{
 		Name: "checkout", Version: 1, Edition: 2027, Deadline: 24 * time.Hour,
 	})
-	payment := map[string]handfast.Template{"card": "{{input.card}}", "amount": "{{input.amount}}"}
-	handfast.AddBranch[any](saga, handfast.Branch{
-		Name: "charge", Resource: "payments", Kind: handfast.Step,
-		Do:        handfast.Call{Route: "POST /charges", Body: payment},
-		Undo:      handfast.Call{Route: "POST /refunds"},
-		Responses: handfast.Responses{Refused: []any{402}},
-	})
 	handfast.TransactionStep(saga, database, handfast.Branch{Name: "reserve"}, reserve, release)
-	parcel := map[string]handfast.Template{"address": "{{input.address}}"}
-	handfast.AddBranch[any](saga, handfast.Branch{
-		Name: "book", Resource: "courier", Kind: handfast.Step,
-		Do:   handfast.Call{Route: "POST /bookings", Body: parcel},
-		Undo: handfast.Call{Route: "POST /cancellations"},
-	})
+	handfast.WorkerStep(saga, handfast.Branch{Name: "charge"}, charge, refund)
+	handfast.Delivery(saga, database, handfast.Branch{Name: "confirm"}, confirm)
+	handfast.Delivery(saga, database, handfast.Branch{Name: "reject", When: "aborted"}, reject)
 	return saga
 }
 
@@ -83,12 +75,48 @@ func release(ctx context.Context, db *sql.Tx, call *Call, _ int) error {
 	return err
 }
 
+// These two print what a real shop would ask its payment provider for.
+func charge(_ context.Context, call *Call) (any, error) {
+	if call.Input.Card == "declined" {
+		return nil, handfast.Refuse("the card is declined")
+	}
+	fmt.Println("charge", call.Input.Amount, "with the key", call.Key)
+	return nil, nil
+}
+
+func refund(_ context.Context, call *Call, _ *any) error {
+	fmt.Println("refund any charge with the key", call.Key)
+	return nil
+}
+
+func confirm(ctx context.Context, db *sql.Tx, call *Call) error {
+	_, err := db.ExecContext(ctx, setStatus, call.GID, "confirmed")
+	return err
+}
+
+func reject(ctx context.Context, db *sql.Tx, call *Call) error {
+	_, err := db.ExecContext(ctx, setStatus, call.GID, "rejected")
+	return err
+}
+
 func place(ctx context.Context, gid string, order Order) (string, error) {
 	if order.Card == "" || order.Amount <= 0 || order.Item == "" || order.Address == "" {
 		return "", badInput("an order needs a card, an amount above 0, an item and an address")
 	}
-	_, err := checkout.Run(ctx, hf, gid, order)
-	return "ordered", err
+	db, err := pool.BeginTx(ctx, nil)
+	if err != nil {
+		return "", err
+	}
+	defer db.Rollback()
+	if err := db.QueryRowContext(ctx, saveOrder, gid).Scan(&gid); errors.Is(err, sql.ErrNoRows) {
+		return "accepted before", nil
+	} else if err != nil {
+		return "", err
+	}
+	if _, err := checkout.StartWith(ctx, hf.WithCommit(db), gid, order); err != nil {
+		return "", err
+	}
+	return "accepted", db.Commit()
 }
 
 func takeBack(ctx context.Context, gid string, order Order) (string, error) {
@@ -131,14 +159,8 @@ func serve(work func(context.Context, string, Order) (string, error)) http.Handl
 			return
 		}
 		text, err := work(r.Context(), r.PathValue("gid"), order)
-		var aborted *handfast.AbortedError
-		var problem *handfast.ProblemError
 		var cause badInput
-		if errors.As(err, &aborted) && aborted.Branch != "" {
-			http.Error(w, "not ordered: "+aborted.Branch+" failed", http.StatusConflict)
-		} else if errors.As(err, &problem) && problem.Code == "other_content" {
-			http.Error(w, "another order has this gid", http.StatusUnprocessableEntity)
-		} else if errors.As(err, &cause) {
+		if errors.As(err, &cause) {
 			http.Error(w, cause.Error(), http.StatusBadRequest)
 		} else if errors.Is(err, errNoSuchItem) {
 			http.Error(w, err.Error(), http.StatusNotFound)
