@@ -9,6 +9,7 @@ mod pages;
 
 use std::{sync::Arc, time::Instant};
 
+use handfast_core::id::Cluster;
 use handfast_node_base::{
     config::Config,
     platform::{context::Context, scope::Scope},
@@ -26,6 +27,9 @@ use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
 use crate::sagas::Definitions;
+
+/// Each test starts a cluster of its own, but the application's database usually outlives the test.
+const OWNER_FOR_TESTS: &str = "test-nodes";
 
 /// The outbox tables of a node. Cheap to clone.
 #[derive(Clone)]
@@ -85,8 +89,11 @@ impl Outboxes {
         // The log may have forgotten the gid of an older row that has taken effect already. The
         // margin is for the time from a read to the lookup of that gid.
         let age_ms_max = config.retention_ms / 10 * 9;
-        let all =
-            config.resources.iter().zip(config.resources(coordinator.cluster(), Start::default()));
+        let owner = match config.test_clock {
+            true => Cluster::new(OWNER_FOR_TESTS).expect("a valid name"),
+            false => coordinator.cluster().clone(),
+        };
+        let all = config.resources.iter().zip(config.resources(&owner, Start::default()));
         let open = |(resource, settings): (&handfast_node_base::config::Resource, _)| {
             let scope_of = |token| config.scopes.get(token).cloned().unwrap_or_default();
             Arc::new(Outbox {
