@@ -68,7 +68,7 @@ const MEANINGS: [(&str, &str); 13] = [
         "People who were forgotten after the keys were copied can be read again: forget them \
          again. Data under newer keys cannot be read.",
     ),
-    ("sagas", "Apply the definitions of the lost time again."),
+    ("sagas", "Apply the definitions of the lost time again, and restart the workers."),
     ("flows", "Apply the definitions of the lost time again."),
     (
         "flow-runs",

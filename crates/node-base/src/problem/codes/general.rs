@@ -54,7 +54,9 @@ codes! {
          before it was recorded, or finished more than `retention_ms` ago."
         "Check the gid. An unknown transaction did not commit, ended before the retention period, \
          or was lost in a restore or failover. If you sent it to a node with a different log or \
-         store, ask that node, and do not send it again until that node has answered.";
+         store, ask that node, and do not send it again until that node has answered. If an \
+         outbox table starts it, its row may still be in the table, or be kept as a transaction \
+         with the label `for=GID`.";
     NO_SUCH_BRANCH "no_such_branch" 404 "No such branch"
         "The transaction has no branch of that name."
         "Use a name from the transaction's `branches`.";

@@ -78,7 +78,9 @@ pub(super) fn check_no_service_fields(
     }
     if kind(branch) != BranchKind::Prepare {
         let detail = format!("`{name}` is not a service: its branches prepare");
-        return wrong_work(detail, "Leave `kind` out, or use a resource that is a service.");
+        let cure = "Leave `kind` out, or use a resource that is a service: its address begins \
+                    with `service+http://` or `service+https://`.";
+        return wrong_work(detail, cure);
     }
     match service_fields(branch).first() {
         None => Ok(()),

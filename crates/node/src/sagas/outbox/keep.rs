@@ -134,6 +134,10 @@ impl Definitions {
         let text = request.as_deref().filter(|_| body.is_empty()).unwrap_or(body);
         Box::pin(self.carry_out(&outbox_row, text, None)).await.map_err(|mut problem| {
             problem.hide(&outbox_row.scope());
+            // The row's transaction shows no cure, and a restored node may have lost the saga.
+            if problem.wire().code == codes::NO_SUCH_SAGA.name {
+                problem.wire_mut().detail += "; apply it, or start or restart its worker";
+            }
             // The saga may yet be stored, and the start of the run may be in a later row.
             let missing = [&codes::NO_SUCH_SAGA, &codes::NO_SUCH_TRANSACTION];
             problem.wire_mut().retryable =
