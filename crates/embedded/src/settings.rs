@@ -93,6 +93,11 @@ impl Settings {
         self
     }
 
+    /// Whether `resources.NAME.outbox` is set.
+    pub(crate) fn reads_outbox(&self) -> bool {
+        self.values.iter().any(|(key, value)| key.ends_with(".outbox") && value == "true")
+    }
+
     /// Checks the settings, and opens the storage. Blocks.
     pub(crate) fn open(self) -> Result<(Config, Arc<dyn Storage>, Participants), Error> {
         let mut config = self.config()?;

@@ -27,12 +27,15 @@ use crate::{Node, Settings};
 
 /// The real time after which a test fails, where it would otherwise hang.
 const SETTLE_WITHIN: Duration = Duration::from_secs(60);
+/// How long a run may take to come from an outbox table.
+const APPEAR_WITHIN: Duration = Duration::from_secs(10);
 const PAUSE_BETWEEN_READS: Duration = Duration::from_millis(5);
 
 /// A node whose clock a test can move. Each test opens its own. It is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct TestNode {
     node: Node,
+    reads_outbox: bool,
 }
 
 /// Why a run has not settled.
@@ -66,7 +69,8 @@ impl TestNode {
     /// # Errors
     /// As [`Node::open`].
     pub async fn open(settings: Settings) -> Result<Self, crate::Error> {
-        Ok(Self { node: Node::open(settings.test_clock()).await? })
+        let reads_outbox = settings.reads_outbox();
+        Ok(Self { node: Node::open(settings.test_clock()).await?, reads_outbox })
     }
 
     /// The client, for the test's worker and its runs.
@@ -90,6 +94,7 @@ impl TestNode {
 
     /// Returns the run when it has ended with all its undos and deliveries, needs an operator, or
     /// has nothing to do but wait for a signal or a time. It skips the backoff between retries.
+    /// If the node reads an outbox table, it first waits for up to 10 s until the run appears.
     ///
     /// # Errors
     /// The gid is unknown, or the run has not settled within a minute.
@@ -108,6 +113,10 @@ impl TestNode {
 
     async fn follow(&self, gid: &str, skips_waits: bool) -> Result<TransactionView, Error> {
         let (hf, started) = (self.client(), Instant::now());
+        while self.reads_outbox && started.elapsed() < APPEAR_WITHIN && hf.view(gid).await.is_err()
+        {
+            sleep(PAUSE_BETWEEN_READS).await;
+        }
         loop {
             let now_ms = hf.advance_clock(Duration::ZERO).await?;
             let run = hf.view(gid).await?;
