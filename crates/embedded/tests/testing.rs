@@ -93,3 +93,32 @@ async fn the_client_has_the_edition_unless_an_option_wins() -> Result<(), BoxErr
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_run_that_is_still_in_the_outbox_table_is_awaited() -> Result<(), BoxError> {
+    // Here, because the manual quotes the imports above.
+    use handfast_client::wire::outbox::POSTGRES_SCHEMA;
+    use sqlx::{AssertSqlSafe, Connection as _, PgConnection, raw_sql};
+
+    let Some(server) = handfast_testkit::server_url("HANDFAST_TEST_POSTGRES") else {
+        return Ok(());
+    };
+    let schema = format!("hf_settle_{}", std::process::id());
+    let mut db = PgConnection::connect(&server).await?;
+    let setup = format!("CREATE SCHEMA {schema}; SET search_path = {schema}; {POSTGRES_SCHEMA}");
+    raw_sql(AssertSqlSafe(setup)).execute(&mut db).await?;
+    let settings = Settings::in_memory().resource("shop", format!("{server}?schema={schema}"));
+    let node = TestNode::open(settings.set("resources.shop.outbox", true)).await?;
+    let mut saga = Saga::<()>::new("sale", 1);
+    saga.external("charge", async |_| Ok(()));
+    let worker = node.client().worker().saga(&saga).start().await?;
+
+    let start = r#"INSERT INTO handfast_outbox (request) VALUES ('{"start":"sale","gid":"own"}')"#;
+    raw_sql(start).execute(&mut db).await?;
+    assert_eq!(node.settle("own").await?.state, State::Committed);
+
+    worker.stop().await?;
+    node.node().close().await;
+    raw_sql(AssertSqlSafe(format!("DROP SCHEMA {schema} CASCADE"))).execute(&mut db).await?;
+    Ok(())
+}

@@ -13,13 +13,15 @@ import (
 	"handfast/internal/wire"
 )
 
+// appearWithin is how long a run may take to come from an outbox table.
+const appearWithin = 10 * time.Second
+
 // Settle waits until a transaction has ended everywhere, with its undos and deliveries, or waits
 // for a signal, a time or an operator. It returns the state, such as "committed" or "running".
 // A queued run has settled during its delay, and while it is behind a lease or a run that waits.
 // In a saga with a Queue, all runs that have begun must wait.
 //
-// Settle knows nothing of rows that are still in an outbox table: it fails for a run that has not
-// appeared yet. Wait for such a run with [handfast.RunHandle.Wait].
+// If the node reads an outbox table, Settle first waits for up to 10 s until the run appears.
 func (n *Node) Settle(ctx context.Context, gid string) (state string, _ error) {
 	return n.settle(ctx, gid, false)
 }
@@ -54,6 +56,9 @@ func (p progress) and(other progress) progress {
 }
 
 func (n *Node) settle(ctx context.Context, gid string, skipsTime bool) (state string, _ error) {
+	if n.readsOutbox() {
+		n.waitUntilKnown(ctx, gid)
+	}
 	for {
 		view, response := n.read(ctx, gid)
 		if view == nil {
@@ -76,6 +81,24 @@ func (n *Node) settle(ctx context.Context, gid string, skipsTime bool) (state st
 			}
 		} else if found.isWaiting {
 			return state, nil
+		}
+		transport.Sleep(ctx, 10*time.Millisecond)
+	}
+}
+
+func (n *Node) readsOutbox() bool {
+	for key, value := range n.config.Settings {
+		if strings.HasSuffix(key, ".outbox") && value == "true" {
+			return true
+		}
+	}
+	return false
+}
+
+func (n *Node) waitUntilKnown(ctx context.Context, gid string) {
+	for end := time.Now().Add(appearWithin); time.Now().Before(end); {
+		if _, response := n.read(ctx, gid); response.Code() != "no_such_transaction" {
+			return
 		}
 		transport.Sleep(ctx, 10*time.Millisecond)
 	}

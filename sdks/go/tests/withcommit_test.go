@@ -298,3 +298,20 @@ func TestAHandleWaitsForItsRunToAppear(t *testing.T) {
 	afterResponse = func() { must(saga.Start(t.Context(), hf, run.GID, order{})) }
 	check(t, must(run.Wait(t.Context())).GID == run.GID)
 }
+
+func TestATestNodeSettlesARunThatIsStillInTheTable(t *testing.T) {
+	shop := createDatabase("shop", "HANDFAST_TEST_POSTGRES")
+	t.Cleanup(shop.drop)
+	own := handfasttest.Start(t, handfasttest.Config{
+		Resources: map[string]string{"shop": shop.url},
+		Settings:  map[string]string{"resources.shop.outbox": "true"},
+	})
+	booking := declareBooking(1, newFakeProvider())
+	own.Worker(t, handfast.WorkerConfig{}, booking)
+	db := shop.begin(t)
+	must(booking.StartWith(t.Context(), own.Client.WithCommit(db), "own", seatRequest{}))
+	must(0, db.Commit())
+	if state, err := own.Settle(t.Context(), "own"); state != "running" {
+		t.Fatal(state, err)
+	}
+}

@@ -26,7 +26,7 @@ from handfast import (
     outbox_table,
 )
 from handfast.outbox_table import Cancel, Delivery, Signal, Start
-from handfast.testing import Node
+from handfast.testing import Node, SagaTest
 
 pytestmark = pytest.mark.anyio
 
@@ -319,3 +319,16 @@ async def test_a_step_can_insert_through_its_db(shop, handfast_sagas):
     test = handfast_sagas(saga, database=orm.sessionmaker(shop.db.bind))
     test.hf.run_saga(saga)
     assert shop.committed() == [{"cancel": "g"}]
+
+
+def test_each_of_two_test_nodes_settles_a_run_from_the_same_table():
+    saga = Saga("sale", version=1)
+    saga.external(lambda: None, name="charge")
+    with fresh("postgres") as database, contextlib.closing(database.connect()) as db:
+        outbox_table.install(db)
+        db.commit()
+        for gid in ["first", "second"]:
+            with SagaTest(saga, {"shop": database.url}, {"resources.shop.outbox": True}) as test:
+                test.hf.with_commit(db).start_saga(saga, gid=gid)
+                db.commit()
+                assert test.settle(gid)["state"] == "committed"

@@ -25,6 +25,8 @@ export {
 } from "./blocks/recording.js";
 export { readOutbox } from "./outbox-table/rows.js";
 
+/** How long a run may take to come from an outbox table. */
+const APPEAR_WITHIN_MS = 10_000;
 const LOG_LINES_MAX = 200;
 const ENDED_STATES = ["committed", "aborted", "mixed"];
 
@@ -99,10 +101,30 @@ export class TestNode implements AsyncDisposable {
    * which moves the clock by seconds, or by minutes if an undo or delivery keeps failing.
    *
    * A queued run only waits if its delay is not over, or the run ahead of it has settled without
-   * ending; in a saga with a `queue`, all runs that have begun must have. Rows in an outbox table
-   * are not waited for: a run that has not appeared is an error.
+   * ending; in a saga with a `queue`, all runs that have begun must have. If the node reads an
+   * outbox table, this first waits for up to 10 s until the run appears.
    */
   async settle(gid: string, timeoutMs = 60_000): Promise<wire.Transaction> {
+    const readsOutbox = Object.entries(this.options.settings ?? {}).some(
+      ([key, value]) => key.endsWith(".outbox") && String(value) === "true",
+    );
+    if (readsOutbox) await this.#waitUntilKnown(gid, Math.min(timeoutMs, APPEAR_WITHIN_MS));
+    return this.#settle(gid, timeoutMs);
+  }
+
+  async #waitUntilKnown(gid: string, timeoutMs: number): Promise<void> {
+    const backoff = new Backoff(5, 50, timeoutMs);
+    do {
+      try {
+        await this.client.get(gid);
+        return;
+      } catch (error) {
+        if (!(error instanceof ProblemError && error.code === "no_such_transaction")) throw error;
+      }
+    } while (await backoff.wait());
+  }
+
+  async #settle(gid: string, timeoutMs: number): Promise<wire.Transaction> {
     for (const backoff = new Backoff(5, 50, timeoutMs); ;) {
       const run = await this.client.get(gid);
       if (ENDED_STATES.includes(run.state) || run.stuck) return run;
@@ -183,7 +205,7 @@ export class TestNode implements AsyncDisposable {
 
   async #staysOpen(gid: string, backoff: Backoff): Promise<boolean> {
     try {
-      return !ENDED_STATES.includes((await this.settle(gid, backoff.left())).state);
+      return !ENDED_STATES.includes((await this.#settle(gid, backoff.left())).state);
     } catch (error) {
       // The owner of a lease is no transaction.
       if (error instanceof ProblemError && error.status < 500) return true;

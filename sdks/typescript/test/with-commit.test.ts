@@ -143,6 +143,17 @@ describe("withCommit", needsPostgres, () => {
     await connection.query("ROLLBACK");
   });
 
+  test("a test node settles a run that is still in the table", async () => {
+    await db.pool.query("DELETE FROM handfast_outbox");
+    const settings = { "resources.shop.outbox": true };
+    await using node = await startNode({ resources: { shop: db.url }, settings });
+    await node.worker(booking);
+    await localTransaction(db.pool, (connection) =>
+      offline.withCommit(connection).startSaga(booking, { gid: "own", input: { seat: "A1" } }),
+    );
+    assert.equal((await node.settle("own")).state, "committed");
+  });
+
   test("the handle waits for a run that appears later, and for the node", async () => {
     await using node = await startNode();
     await node.worker(booking);

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import importlib
+import os
 import pkgutil
 import sys
 
@@ -16,6 +18,10 @@ def main(arguments: list[str]) -> int:
         return 2
     # What the application prints must not become part of the definition.
     with contextlib.redirect_stdout(sys.stderr):
+        # A module that imports Django's models needs this first.
+        if os.environ.get("DJANGO_SETTINGS_MODULE"):
+            with contextlib.suppress(ImportError):
+                importlib.import_module("django").setup()
         saga = pkgutil.resolve_name(arguments[0])
     if not isinstance(saga, Saga):
         print(f"`{arguments[0]}` is a {type(saga).__name__}, and no Saga", file=sys.stderr)

@@ -1,5 +1,6 @@
 """Sagas in code, as far as they are Python's own. The conformance suite has the contract."""
 
+import json
 import os
 import re
 import socket
@@ -304,3 +305,17 @@ def test_mistakes_in_a_declaration_name_their_cause(database):
     saga.transaction(awaits)
     with pytest.raises(TypeError, match=r"`awaits` of `order@1` does not fit.*`def`"):
         mounted(database, saga)
+
+
+def test_the_definition_is_printed_from_a_module_that_imports_models_of_django(tmp_path):
+    (tmp_path / "settings.py").write_text('INSTALLED_APPS = ["django.contrib.contenttypes"]')
+    (tmp_path / "sagas.py").write_text(
+        "from django.contrib.contenttypes.models import ContentType\n"
+        "from handfast import Saga\n"
+        'order = Saga("order", version=1)\n'
+        'order.external(lambda: None, name="charge")\n'
+    )
+    environment = os.environ | {"DJANGO_SETTINGS_MODULE": "settings"}
+    command = [sys.executable, "-m", "handfast", "sagas:order"]
+    printed = subprocess.check_output(command, cwd=tmp_path, env=environment)
+    assert json.loads(printed)["name"] == "order"

@@ -8,7 +8,7 @@ import math
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 _ENDED = ("committed", "aborted", "mixed")
+# How long a run may take to come from an outbox table.
+_APPEAR_WITHIN_SECONDS = 10
 
 
 @dataclass
@@ -107,6 +109,10 @@ class SagaTest:
         self.calls = self._functions.calls
         routes = [_Route(one, self._functions) for one in served if not isinstance(one, Saga)]
         self._sagas = [*in_workers, *(saga for one in routes for saga in one.steps._sagas.values())]
+        self._reads_outbox = any(
+            key.endswith(".outbox") and value in (True, "true")
+            for key, value in (settings or {}).items()
+        )
         teams = sorted({saga.resource for saga in in_workers})
         addresses = {**(resources or {}), **dict.fromkeys(teams, "worker:")}
         with ExitStack() as stack:
@@ -157,10 +163,23 @@ class SagaTest:
 
         That moves the clock by seconds, or by minutes if an undo or delivery keeps failing.
         A queued run only waits if its `delay` lasts, or if the run before it settles without
-        ending; in a saga with a `queue`, all runs that have begun must. Rows that are still in an
-        outbox table are not awaited: such a run is `NotFound`.
+        ending; in a saga with a `queue`, all runs that have begun must. If the node reads an outbox
+        table, this first waits for up to 10 s until the run appears.
         """
         end = time.monotonic() + timeout
+        if self._reads_outbox:
+            self._wait_until_known(gid, min(timeout, _APPEAR_WITHIN_SECONDS))
+        return self._settle(gid, end)
+
+    def _wait_until_known(self, gid: str, timeout: float) -> None:
+        end = time.monotonic() + timeout
+        while time.monotonic() < end:
+            with suppress(NotFound):
+                self.hf.get(gid)
+                return
+            time.sleep(0.005)
+
+    def _settle(self, gid: str, end: float) -> wire.Transaction:
         while time.monotonic() < end:
             run = self.hf.get(gid)
             if run["state"] in _ENDED or run.get("stuck"):
@@ -203,7 +222,7 @@ class SagaTest:
 
     def _stays_open(self, gid: str, end: float) -> bool:
         try:
-            return self.settle(gid, end - time.monotonic())["state"] not in _ENDED
+            return self._settle(gid, end)["state"] not in _ENDED
         except (NotFound, BadRequest):
             # The lock's holder is the owner of a lease.
             return True

@@ -1,6 +1,7 @@
 package dev.handfast.test;
 
 import dev.handfast.Handfast;
+import dev.handfast.ProblemException;
 import dev.handfast.internal.Backoff;
 import dev.handfast.internal.Edition;
 import dev.handfast.internal.Internals;
@@ -50,6 +51,8 @@ public final class HandfastNode
         AfterEachCallback,
         AutoCloseable {
   private static final Duration WITHIN = Duration.ofMinutes(1);
+  // How long a run may take to come from an outbox table.
+  private static final Duration APPEAR_WITHIN = Duration.ofSeconds(10);
   private static final int LOG_LINES_MAX = 200;
   private static final String ANY_PORT = "http://127.0.0.1:0";
 
@@ -174,7 +177,7 @@ public final class HandfastNode
    * delay lasts, or while it is behind a lease or a run that waits in such a way. In a saga with a
    * queue, all runs that have begun must wait.
    *
-   * <p>It does not know of rows that are still in an outbox table, and throws for their gids.
+   * <p>If the node reads an outbox table, this first waits for up to 10 s until the run appears.
    *
    * @return the state, such as {@code committed} or {@code running}
    */
@@ -194,6 +197,9 @@ public final class HandfastNode
   private String settle(String gid, boolean skipsTime) {
     Backoff backoff = new Backoff(Duration.ofMillis(2), WITHIN);
     ProgressReader reader = new ProgressReader(client(), () -> advanceBy(0));
+    if (readsOutbox()) {
+      waitUntilKnown(reader, gid);
+    }
     while (true) {
       JsonObject view = reader.read(gid);
       ProgressReader.Progress progress = reader.progressOf(view);
@@ -206,6 +212,25 @@ public final class HandfastNode
       } else if (!backoff.pause()) {
         throw new IllegalStateException(
             gid + " has not settled, but is " + view.text(Wire.Transaction.STATE));
+      }
+    }
+  }
+
+  private boolean readsOutbox() {
+    return settings.entrySet().stream()
+        .anyMatch(it -> it.getKey().endsWith(".outbox") && it.getValue().equals("true"));
+  }
+
+  private static void waitUntilKnown(ProgressReader reader, String gid) {
+    Backoff backoff = new Backoff(Duration.ofMillis(2), APPEAR_WITHIN);
+    while (true) {
+      try {
+        reader.read(gid);
+        return;
+      } catch (ProblemException problem) {
+        if (!problem.code().equals("no_such_transaction") || !backoff.pause()) {
+          throw problem;
+        }
       }
     }
   }

@@ -20,6 +20,7 @@ import dev.handfast.internal.Json;
 import dev.handfast.saga.Run;
 import dev.handfast.saga.Saga;
 import dev.handfast.service.Database;
+import dev.handfast.test.HandfastNode;
 import java.math.BigDecimal;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -97,6 +98,21 @@ public class WithCommitTest {
       var start = (OutboxRequest.Start) hf.withCommit(db).requests().get(0);
       assertEquals(request, start.input(booking));
       assertEquals(Optional.of(3), start.version());
+    }
+  }
+
+  @Test
+  void aTestNodeSettlesARunThatIsStillInTheTable() throws SQLException {
+    TestDatabase shop = TestDatabase.postgres(0);
+    Database.of(shop.pool()).installOutbox();
+    booking.external("charge", call -> {});
+    var builder = HandfastNode.builder().resource("shop", shop.address());
+    try (HandfastNode real = builder.setting("resources.shop.outbox", "true").build().start();
+        Connection db = begin(shop)) {
+      real.worker(booking);
+      booking.start(hf.withCommit(db), "own", request);
+      db.commit();
+      assertEquals("committed", real.settle("own"));
     }
   }
 
