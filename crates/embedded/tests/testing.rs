@@ -109,12 +109,13 @@ async fn a_run_that_is_still_in_the_outbox_table_is_awaited() -> Result<(), BoxE
     raw_sql(AssertSqlSafe(setup)).execute(&mut db).await?;
     let settings = Settings::in_memory().resource("shop", format!("{server}?schema={schema}"));
     let node = TestNode::open(settings.set("resources.shop.outbox", true)).await?;
-    let mut saga = Saga::<()>::new("sale", 1);
+    let mut saga = Saga::<Booking>::new("sale", 1);
     saga.external("charge", async |_| Ok(()));
     let worker = node.client().worker().saga(&saga).start().await?;
 
-    let start = r#"INSERT INTO handfast_outbox (request) VALUES ('{"start":"sale","gid":"own"}')"#;
-    raw_sql(start).execute(&mut db).await?;
+    let start = r#"{"start": "sale", "gid": "own", "input": {"seat": "A1"}}"#;
+    let insert = format!("INSERT INTO handfast_outbox (request) VALUES ('{start}')");
+    raw_sql(AssertSqlSafe(insert)).execute(&mut db).await?;
     assert_eq!(node.settle("own").await?.state, State::Committed);
 
     worker.stop().await?;
