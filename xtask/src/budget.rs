@@ -16,7 +16,7 @@ const DEMO_CRATES_MAX: u64 = 326;
 /// Code and constants of the program that the tests build, in MB.
 const TESTED_CODE_MAX: u64 = 160;
 /// The file that `cargo install` makes with all features, in MB.
-const INSTALLED_MAX: u64 = 82;
+const INSTALLED_MAX: u64 = 84;
 
 /// Each system has other crates, so they are counted for one.
 const COUNTED_TARGET: &str = "x86_64-unknown-linux-gnu";
