@@ -107,11 +107,12 @@ fn execute(url: &str, statements: &str) -> Result<(), Box<dyn std::error::Error>
 
 /// Runs `handfast` with these arguments, and waits until it is ready. `None` if it is not built.
 pub fn start_server(arguments: &[String], address: &str, data: Option<&Path>) -> Option<Node> {
-    let beside = env::current_exe().unwrap().parent().unwrap().with_file_name("handfast");
-    let program = env::var_os("HANDFAST_BINARY").map_or(beside, PathBuf::from);
-    if !program.exists() {
+    let tests = env::current_exe().unwrap();
+    let built = || tests.ancestors().map(|above| above.join("handfast")).find(|it| it.is_file());
+    let program = env::var_os("HANDFAST_BINARY").map(PathBuf::from).or_else(built);
+    let Some(program) = program.filter(|program| program.exists()) else {
         return skip("the program `handfast` is missing");
-    }
+    };
     let mut command = Command::new(program);
     command.args(arguments).args(["--listen", address]).env_clear();
     if let Some(data) = data {
