@@ -1,7 +1,7 @@
 # From the root of the repository:
 #   docker build -f deploy/Dockerfile -t handfast --build-arg HANDFAST_COMMIT=COMMIT .
 
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /source
 COPY . .
 # For `handfast --version`: the build does not see `.git`.

@@ -185,6 +185,7 @@ impl Line {
 
 fn main() -> Result<()> {
     let args = Args::parse();
+    #[allow(deprecated, reason = "ring lacks only post-quantum algorithms")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     // Thousands of callers need as many connections.
     let files = getrlimit(Resource::Nofile);

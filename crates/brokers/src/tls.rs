@@ -27,6 +27,7 @@ pub(crate) fn config(settings: &Settings) -> Result<ClientConfig, String> {
             }
         }
     }
+    #[allow(deprecated, reason = "ring lacks only post-quantum algorithms")]
     let builder =
         ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()

@@ -28,7 +28,7 @@ fn appends_until_it_is_killed() {
         for writer in 0..8 {
             let store = &store;
             scope.spawn(move || {
-                for number in 0.. {
+                for number in 0..usize::MAX {
                     let event = |index: usize| Event {
                         stream: format!("{writer}-{index}"),
                         event_type: "X".into(),

@@ -163,7 +163,7 @@ impl State {
         }
         for (index, event) in append.events.iter().enumerate() {
             let stream = self.stream(&event.stream);
-            add(Part::Event(index), Some(Found::Stream(stream)).filter(|_| stream.is_closed));
+            add(Part::Event(index), stream.is_closed.then_some(Found::Stream(stream)));
         }
         let begun = |stream: &str| append.events.iter().any(|event| event.stream == stream);
         for (index, change) in append.changes.iter().enumerate() {
@@ -174,7 +174,7 @@ impl State {
             let is_beyond = matches!(change, Change::Cut { before, .. }
                 if *before > last + 1 && *before != Version::MAX);
             let found = Found::Stream(Stream { last, ..stream });
-            add(Part::Change(index), Some(found).filter(|_| is_missing || is_beyond));
+            add(Part::Change(index), (is_missing || is_beyond).then_some(found));
         }
         let mut held = |part, breaks: &dyn Fn(&Append) -> bool| {
             let holder = self.prepared.iter().find(|(_, (_, other))| breaks(other));
@@ -217,11 +217,11 @@ impl State {
                     Expect::None | Expect::Version(0) => !has_events,
                     Expect::Version(version) => has_events && stream.last == *version,
                 };
-                Some(Found::Stream(stream)).filter(|_| !is_met)
+                (!is_met).then_some(Found::Stream(stream))
             }
             Check::Nothing { query, after } if query.finds_all() => {
                 let last = self.events.len() as u64;
-                Some(Found::Event(last)).filter(|_| last > *after)
+                (last > *after).then_some(Found::Event(last))
             }
             Check::Nothing { query, after } => {
                 let mut after = self.there().rev().take_while(|(position, _)| position > after);
@@ -231,7 +231,7 @@ impl State {
             }
             Check::Fence { lock, token } => {
                 let newest = self.tokens.get(lock).copied().unwrap_or(0);
-                Some(Found::Token(newest)).filter(|_| *token < newest)
+                (*token < newest).then_some(Found::Token(newest))
             }
         }
     }

@@ -304,7 +304,7 @@ fn the_journal_is_kept_while_a_tool_checkpoints() {
     let scratch = Scratch::new();
     let mut log = scratch.open().unwrap();
     let held = hold(&scratch.dir);
-    let tool = Connection::open(scratch.path("log.db")).unwrap();
+    let mut tool = Connection::open(scratch.path("log.db")).unwrap();
     // Called when the tool has begun, and waits for those who write.
     let wait = |_| {
         TOOL.wait();

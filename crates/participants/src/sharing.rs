@@ -82,7 +82,7 @@ impl Permits {
 
     fn take_surplus(&self) -> bool {
         let _no_change = self.most.lock();
-        self.surplus.fetch_update(Relaxed, Relaxed, |surplus| surplus.checked_sub(1)).is_ok()
+        self.surplus.try_update(Relaxed, Relaxed, |surplus| surplus.checked_sub(1)).is_ok()
     }
 }
 

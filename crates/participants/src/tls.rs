@@ -84,6 +84,7 @@ fn verifying(
         None => RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() },
     };
     // The provider is named here, so that nothing depends on what the process installed.
+    #[allow(deprecated, reason = "ring lacks only post-quantum algorithms")]
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions");

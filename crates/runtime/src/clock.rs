@@ -41,7 +41,7 @@ impl Clock {
 
     pub(crate) fn skip(&self, ms: u64) {
         let add = |skipped: u64| Some(skipped.saturating_add(ms));
-        let _ = self.0.skipped_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let _ = self.0.skipped_ms.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
     }
 }
 

@@ -21,7 +21,7 @@ fn child() {
     let log = Sqlite::open(dir.as_ref(), Default::default()).unwrap();
     let (mut partition, _) = counter::open(log);
     let mut out = std::io::stdout();
-    for turn in 0.. {
+    for turn in 0..usize::MAX {
         let stream = ["a", "b", "c"][turn % 3];
         let input = if turn % 4 == 0 { Input::Note(1) } else { Input::Add(1) };
         let forced = input == Input::Add(1);

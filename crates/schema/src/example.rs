@@ -144,8 +144,8 @@ impl<'a> Examples<'a> {
     fn texts(&self, view: &StringView) -> Vec<Value> {
         let mut texts: Vec<String> = Vec::new();
         for pattern in &view.patterns {
-            texts.extend(jsonschema_regex::pattern_witness(pattern));
-            texts.extend(jsonschema_regex::pattern_witness_through_optional_parts(pattern));
+            texts.extend(jsonschema_regex::pattern_example(pattern));
+            texts.extend(jsonschema_regex::pattern_example_through_optional_parts(pattern));
         }
         let lengths = [&view.min_length, &view.max_length].into_iter().flatten();
         let lengths: Vec<_> = lengths.filter_map(Number::as_u64).collect();
@@ -257,7 +257,7 @@ impl<'a> Examples<'a> {
             (0..min.clamp(1, LENGTH_MAX)).map(|index| format!("other{index}")).collect();
         fields.extend(others.iter().map(|name| (name, other.clone())));
         let patterns = view.pattern_properties.iter().filter_map(|(pattern, schema)| {
-            Some((jsonschema_regex::pattern_witness(pattern)?, self.of(schema)))
+            Some((jsonschema_regex::pattern_example(pattern)?, self.of(schema)))
         });
         let patterns: Vec<_> = patterns.collect();
         fields.extend(patterns.iter().map(|(name, values)| (name, values.clone())));
@@ -308,7 +308,7 @@ impl<'a> Examples<'a> {
                 Some((name, fails(additional)?))
             }
             ObjectViolationView::PatternValueFails { pattern, schema } => {
-                Some((jsonschema_regex::pattern_witness(pattern)?, fails(schema)?))
+                Some((jsonschema_regex::pattern_example(pattern)?, fails(schema)?))
             }
         }
     }
@@ -392,7 +392,7 @@ fn collect(schema: &Value, hints: &mut Vec<Value>) {
                         }
                     }
                     ("pattern", Value::String(pattern)) => {
-                        let text = jsonschema_regex::pattern_witness(pattern);
+                        let text = jsonschema_regex::pattern_example(pattern);
                         text.into_iter().for_each(|text| hint(hints, text.into()));
                     }
                     ("title" | "description" | "$schema" | "$id" | "$comment" | "type", _) => {}

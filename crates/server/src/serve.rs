@@ -129,6 +129,7 @@ async fn serve_directory(
 /// Changes what the whole process shares: raises its limit of open files, and installs a provider
 /// for TLS unless it has one. A program that serves a node itself may call it first.
 pub fn prepare_process() {
+    #[allow(deprecated, reason = "ring lacks only post-quantum algorithms")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     room::raise_open_files();
 }

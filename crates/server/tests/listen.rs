@@ -72,6 +72,7 @@ async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> String {
 
 #[tokio::test]
 async fn tls_is_spoken_and_a_silent_caller_keeps_nobody_out() {
+    #[allow(deprecated, reason = "ring lacks only post-quantum algorithms")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let dir = TempDir::new().unwrap();
     let made = rcgen::generate_simple_self_signed(vec!["localhost".into()]).unwrap();
@@ -92,7 +93,10 @@ async fn tls_is_spoken_and_a_silent_caller_keeps_nobody_out() {
     let _silent = TcpStream::connect(address).await.unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(&cert).unwrap()).unwrap();
-    let client = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let provider = Arc::clone(rustls::crypto::CryptoProvider::get_default().unwrap());
+    let builder = ClientConfig::builder_with_provider(provider);
+    let builder = builder.with_safe_default_protocol_versions().unwrap();
+    let client = builder.with_root_certificates(roots).with_no_client_auth();
     let tcp = TcpStream::connect(address).await.unwrap();
     let name = ServerName::try_from("localhost").unwrap();
     let tls = TlsConnector::from(Arc::new(client)).connect(name, tcp).await.unwrap();
@@ -212,6 +216,7 @@ async fn a_refusal_reaches_a_client_that_is_still_sending() {
 
 #[tokio::test]
 async fn a_certificate_that_cannot_be_used_is_named() {
+    #[allow(deprecated, reason = "ring lacks only post-quantum algorithms")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let config = config(&[
         ("listen", "127.0.0.1:0"),

@@ -42,7 +42,7 @@ async fn a_delivery_waits_until_the_one_before_it_has_arrived() {
     let service = Service::start(move |heard| {
         let again = heard.gid == "m0"
             && fails
-                .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
+                .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
                 .is_ok();
         (if again { 500 } else { 200 }, Json::Null)
     });

@@ -78,7 +78,7 @@ impl Relay {
         if key == API_VERSIONS {
             // After length, id, error and count, each request has a key, two versions and no tags.
             let count = usize::from(answer[10]).saturating_sub(1);
-            for entry in answer[11..].chunks_exact_mut(7).take(count) {
+            for entry in answer[11..].as_chunks_mut::<7>().0.iter_mut().take(count) {
                 if self.hidden.contains(&i16::from_be_bytes([entry[0], entry[1]])) {
                     entry[0] = 0x70;
                 }

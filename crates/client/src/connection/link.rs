@@ -384,6 +384,7 @@ fn connector_within(ca_file: Option<PathBuf>, timeout: Duration) -> Result<Conne
 type Tls = HttpsConnectorBuilder<hyper_rustls::builderstates::WantsSchemes>;
 
 fn tls(ca_file: Option<PathBuf>) -> Result<Tls, Error> {
+    #[allow(deprecated, reason = "ring lacks only post-quantum algorithms")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let odd = |e: rustls::Error| Error::Setup(e.to_string());
     let builder = HttpsConnectorBuilder::new();

@@ -92,7 +92,7 @@ impl Kept {
 impl Open {
     /// Gives up each kept connection that may be needed. It is polled whenever the block waits.
     pub(crate) async fn watch_pools(&self) -> Infallible {
-        let Some(keeper) = &self.keeper else { return std::future::pending().await };
+        let Some(keeper) = &self.keeper else { std::future::pending().await };
         loop {
             let is_empty = {
                 let Connections { kept, leaving, .. } = &mut *keeper.connections.lock();

@@ -64,8 +64,8 @@ impl Serialize for Calls {
         }
         let has_rules = self.all().any(|call| call.responses.is_some());
         let written = Written {
-            act: Some(&self.act).filter(|_| !has_rules),
-            act_with_responses: Some(&self.act).filter(|_| has_rules),
+            act: (!has_rules).then_some(&self.act),
+            act_with_responses: has_rules.then_some(&self.act),
             confirm: self.confirm.as_ref(),
             undo: self.undo.as_ref(),
             absent_is_undone: self.absent_is_undone,

@@ -181,7 +181,7 @@ pub fn decide<'a>(
         let found = match check {
             Check::Stream { stream, expect } => {
                 let state = *streams.get(stream)?;
-                Some(Found::Stream(state)).filter(|_| !state.is(*expect))
+                (!state.is(*expect)).then_some(Found::Stream(state))
             }
             Check::Nothing { query, after } => {
                 let (to, before) = looked.next().copied().unwrap_or_default();
@@ -196,7 +196,7 @@ pub fn decide<'a>(
                 if *token > newest {
                     tokens.push((lock.as_str(), *token));
                 }
-                Some(Found::Token(newest)).filter(|_| *token < newest)
+                (*token < newest).then_some(Found::Token(newest))
             }
         };
         conflicts.extend(found.map(|found| Conflict { part: Part::Check(index), found }));

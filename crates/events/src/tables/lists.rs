@@ -57,7 +57,7 @@ impl Lists {
     /// The lists of an item's types, or that of one of its tags: whichever have fewer entries.
     fn shortest(&self, item: &Item) -> Vec<&BTreeSet<Position>> {
         let of_types = item.types.iter().filter_map(|name| self.0.get(&type_key(name))).collect();
-        let of_types = Some(of_types).filter(|_| !item.types.is_empty());
+        let of_types = (!item.types.is_empty()).then_some(of_types);
         let of_tags = item.tags.iter().map(|name| Vec::from_iter(self.0.get(&tag_key(name))));
         let entries =
             |lists: &Vec<&BTreeSet<_>>| lists.iter().map(|list| list.len()).sum::<usize>();

@@ -408,7 +408,7 @@ fn hex_digest(text: &str) -> Result<Option<[u8; 32]>, &'static str> {
         return Err(wrong);
     }
     let mut digest = [0; 32];
-    for (byte, pair) in digest.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
+    for (byte, pair) in digest.iter_mut().zip(text.as_bytes().as_chunks::<2>().0) {
         let pair = std::str::from_utf8(pair).map_err(|_| wrong)?;
         *byte = u8::from_str_radix(pair, 16).map_err(|_| wrong)?;
     }

@@ -156,7 +156,7 @@ impl ReplyConsumer {
 
 /// Shows a part of the replies that cannot be read, while the others are.
 async fn watch(publisher: Arc<Publisher>, meter: Option<Box<dyn Meter>>) -> Infallible {
-    let Some(meter) = meter else { return std::future::pending().await };
+    let Some(meter) = meter else { std::future::pending().await };
     loop {
         tokio::time::sleep(MEASURE_EVERY).await;
         if let Ok(progress) = meter.progress().await {

@@ -29,9 +29,8 @@ pub(crate) fn traceparent(gid: &str, BranchId { cluster, run, .. }: &BranchId) -
 }
 
 pub(super) fn write_hex(field: &mut [u8], bytes: &[u8]) {
-    for (pair, byte) in field.chunks_exact_mut(2).zip(bytes) {
-        let digits = [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]);
-        pair.copy_from_slice(&digits);
+    for (pair, byte) in field.as_chunks_mut().0.iter_mut().zip(bytes) {
+        *pair = [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]);
     }
 }
 

@@ -147,7 +147,7 @@ pub fn abort_reason(reason: &Reason) -> wire::AbortReason {
 /// The answer of a service that refused, if there was one.
 fn refusal_body(reason: &Reason) -> Option<serde_json::Value> {
     let refused = reason.refusal.code == SERVICE_REFUSED;
-    serde_json::from_str(Some(&reason.refusal.message).filter(|_| refused)?).ok()
+    serde_json::from_str(refused.then_some(&reason.refusal.message)?).ok()
 }
 
 /// The reason of an abort as text, not too long.

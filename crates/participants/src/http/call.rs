@@ -284,7 +284,7 @@ impl Caller {
         let (body, is_whole, fault) = match decompressed(&headers, body.clone(), body_bytes_max) {
             Ok((body, is_all)) => (body, is_whole && is_all, None),
             // What is cut off here cannot be decompressed to its end.
-            Err(fault) => (body, is_whole, Some(fault).filter(|_| is_whole)),
+            Err(fault) => (body, is_whole, is_whole.then_some(fault)),
         };
         if let Some(proxy) = forwarder {
             proxy.check_unmarked_response(status, &headers, &body)?;

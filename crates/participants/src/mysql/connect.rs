@@ -300,6 +300,7 @@ fn opts(settings: &Settings) -> Result<Opts, String> {
         .stmt_cache_size(Some(STATEMENTS_MAX));
     if address.ssl_opts().is_some() || settings.tls != TlsMode::Off {
         // The driver takes the provider of the process. If there is one already, that stays.
+        #[allow(deprecated, reason = "ring lacks only post-quantum algorithms")]
         drop(rustls::crypto::ring::default_provider().install_default());
         let mut ssl = address.ssl_opts().cloned().unwrap_or_else(SslOpts::default);
         if let Some(path) = &settings.ca_file {

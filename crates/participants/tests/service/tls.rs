@@ -74,6 +74,7 @@ impl Identity {
 }
 
 pub async fn serve_tls(as_whom: &Identity, to_whom: &Identity, shared: Arc<Shared>) -> String {
+    #[allow(deprecated, reason = "ring lacks only post-quantum algorithms")]
     let provider = Arc::new(ring::default_provider());
     let mut trusted = RootCertStore::empty();
     trusted.add(to_whom.made.cert.der().clone()).unwrap();

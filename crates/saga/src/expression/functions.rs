@@ -483,7 +483,7 @@ fn url_decoded(text: &str) -> Result<String, Stop> {
         let digits = part.get(..2).filter(|it| it.bytes().all(|byte| byte.is_ascii_hexdigit()));
         match digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
             Some(byte) => bytes.extend([byte].into_iter().chain(part.bytes().skip(2))),
-            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
+            None => bytes.extend("%".bytes().chain(part.bytes())),
         }
     }
     String::from_utf8(bytes).map_err(|_| failed("`urlDecode` gives bytes that are not UTF-8"))

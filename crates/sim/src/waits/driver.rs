@@ -306,7 +306,7 @@ impl Check {
                 Effect::CallItem { branch, item, verb, context, .. } => {
                     let op = Op::of(*verb);
                     self.item_called(state, (*branch, item), op, context);
-                    self.called(state, *branch, op, Some(context).filter(|_| op == Op::Do));
+                    self.called(state, *branch, op, (op == Op::Do).then_some(context));
                     state.services[usize::from(self.service_of(*branch, item.index))].put(op, None);
                     continue;
                 }

@@ -67,7 +67,7 @@ pub fn settings(from: &str, config: Option<&Path>) -> Result<Option<Settings>, S
 fn sqlite(file: &str, name: &str, to: &Sender<String>) -> Result<(), Box<dyn Error>> {
     let db = Connection::open_with_flags(file, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
     let mut query = db.prepare(&format!("SELECT * FROM {}", table::quoted(name, "\"")))?;
-    let names: Vec<String> = query.column_names().into_iter().map(Into::into).collect();
+    let names: Vec<String> = query.column_names().map(Into::into).collect();
     let mut rows = query.query([])?;
     while let Some(row) = rows.next()? {
         let mut columns = Vec::new();

@@ -138,7 +138,7 @@ impl Part {
             return Err(damaged());
         }
         let first = if blocks == 0 { (&[][..], 0) } else { directory.get(0) };
-        let lines = || filter.chunks_exact(CHECKED_LINE).map(|line| &line[..LINE]);
+        let lines = || filter.as_chunks::<CHECKED_LINE>().0.iter().map(|line| &line[..LINE]);
         let whole = || if is_old { filter.to_vec() } else { lines().collect::<Vec<_>>().concat() };
         Ok(Self {
             start,

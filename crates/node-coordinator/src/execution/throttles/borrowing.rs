@@ -58,7 +58,7 @@ impl Execution {
     /// Runs at a share, until it stops.
     pub(crate) async fn borrow_slots(self: Arc<Self>) {
         let Some(borrower) = &self.throttles.borrower else { return };
-        for number in 1.. {
+        for number in 1..u64::MAX {
             let Some(report) = self.report_slots(&borrower.members, number) else {
                 borrower.has_news.notified().await;
                 continue;

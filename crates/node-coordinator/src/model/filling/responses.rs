@@ -148,7 +148,7 @@ impl Filling {
     pub(super) fn poll_of_operation(&self, verb: Verb, branch: Index, poll: &Call) -> Option<Call> {
         let (step, _) = self.first_response(branch).filter(|_| verb == Verb::Do)?;
         Placeholder::whole(&poll.path).filter(|it| it.is_location())?;
-        let name = Some(response_name(step)).filter(|_| reads_location(&poll.path, step))?;
+        let name = reads_location(&poll.path, step).then_some(response_name(step))?;
         let (_, response) = self.outputs.iter().find(|(of, _)| *of == name)?;
         let fields: Fields<'_> = serde_json::from_str(&response.0).ok()?;
         let path: String = serde_json::from_str(fields.get(OPERATION)?.get()).ok()?;

@@ -57,7 +57,7 @@ impl CallLease {
             serial,
             is_suspect: Self::names_suspect(text),
         };
-        Some((lease, BranchId::parse(id)?.run)).filter(|_| is_valid)
+        is_valid.then_some((lease, BranchId::parse(id)?.run))
     }
 
     pub(crate) fn branch_and_item(&self) -> Option<(BranchId, Option<u16>)> {

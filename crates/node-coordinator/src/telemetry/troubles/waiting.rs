@@ -114,7 +114,7 @@ impl Table {
             None => self.runs.remove(&key).map(|before| (before, true)),
         };
         if let Some((number, has_left)) = before {
-            self.leave(number, Some(&**gid).filter(|_| has_left));
+            self.leave(number, has_left.then_some(&**gid));
         }
         if self.runs.capacity() > 8 * self.runs.len() + 1_024 {
             self.runs.shrink_to_fit();

@@ -15,7 +15,7 @@ const BEHIND_MAX: usize = 600;
 /// Measures until it is dropped.
 pub(super) async fn measure(subscriber: &Subscriber, meter: Option<Box<dyn Meter>>) -> Infallible {
     let (Subscriber { groups, settings, .. }, mut behind) = (subscriber, VecDeque::new());
-    let Some(meter) = meter else { return std::future::pending().await };
+    let Some(meter) = meter else { std::future::pending().await };
     loop {
         // Also before the first: a new consumer's messages may be on their way, and uncounted.
         tokio::time::sleep(MEASURE_EVERY).await;

@@ -440,10 +440,7 @@ type Shown = (String, Option<Value>);
 fn shown(call: &Call) -> Shown {
     let Some(sql) = &call.sql else {
         let body = exact_body(&call.body).unwrap_or_else(|| call.body.clone().into());
-        return (
-            format!("{} {}", call.method, call.path),
-            Some(body).filter(|_| !call.body.is_empty()),
-        );
+        return (format!("{} {}", call.method, call.path), (!call.body.is_empty()).then_some(body));
     };
     statements(sql)
 }

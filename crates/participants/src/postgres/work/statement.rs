@@ -167,7 +167,7 @@ impl Session {
             }
             let Some(rows) = &mut rows else { continue };
             let take = |left: usize| left.checked_sub(row.raw_size_bytes());
-            if room.bytes.fetch_update(Relaxed, Relaxed, take).is_err() {
+            if room.bytes.try_update(Relaxed, Relaxed, take).is_err() {
                 room.exceeded.notify_one();
                 return Err(Fault::too_large());
             }

@@ -65,7 +65,7 @@ impl Syntax for Csv {
             has_just_closed = toggles && self.is_in_quotes;
             self.is_in_quotes ^= toggles;
             self.note(letter);
-            self.last = Some(letter).filter(|_| !self.is_in_quotes);
+            self.last = (!self.is_in_quotes).then_some(letter);
         }
     }
 

@@ -113,6 +113,7 @@ pub(crate) fn read_pair(files: &TlsFiles) -> Result<TlsAcceptor, CertificateErro
         .and_then(|pem| PrivateKeyDer::from_pem_slice(&pem))
         .map_err(CertificateError::Key)?;
     // The provider is given here, so that it does not matter which one the process has installed.
+    #[allow(deprecated, reason = "ring lacks only post-quantum algorithms")]
     let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")

@@ -174,7 +174,7 @@ impl Connection {
         self.still_sends.store(false, Relaxed);
         self.is_endless.store(false, Relaxed);
         let begun =
-            self.idle_since.fetch_update(Relaxed, Relaxed, |since| (since != GONE).then_some(BUSY));
+            self.idle_since.try_update(Relaxed, Relaxed, |since| (since != GONE).then_some(BUSY));
         begun.is_ok()
     }
 
@@ -186,8 +186,7 @@ impl Connection {
     /// Records that the client reads a part of its answer, so that the connection is not idle yet.
     pub fn takes(&self) {
         let now = since(self.began);
-        let _ =
-            self.idle_since.fetch_update(Relaxed, Relaxed, |since| (since < GONE).then_some(now));
+        let _ = self.idle_since.try_update(Relaxed, Relaxed, |since| (since < GONE).then_some(now));
     }
 
     /// Returns when the connection must be closed because it has no request.

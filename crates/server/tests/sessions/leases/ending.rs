@@ -40,9 +40,9 @@ async fn an_application_that_goes_on_after_an_operators_abort_leaves_nothing() {
     let lease = lease(&site, NEVER_MS).await;
     let mut block = Block::new(&lease, 0);
     assert_eq!(site.tell(&block.gid, "abort").await.status, 200);
-    for at in 0..2 {
+    for (at, database) in site.databases.iter().enumerate() {
         block.joined = vec![at];
-        let begun = super::Application::begin(&site.databases[at], block.session(0)).await;
+        let begun = super::Application::begin(database, block.session(0)).await;
         assert!(begun.is_err());
     }
     site.commits("next").await;
