@@ -6,10 +6,10 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/conn"
 	"handfast/internal/transport"
 )
@@ -130,7 +130,7 @@ func (a *attempt[T]) takeLease(
 // renewLease renews the lease, whenever the attempt holds it, until stop is called.
 func (a *attempt[T]) renewLease() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	var renewals backport.WaitGroup
+	var renewals sync.WaitGroup
 	renewals.Go(func() {
 		for transport.Sleep(ctx, leaseRenewEvery) {
 			// After a failure the next renewal tries again.

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/conn"
 	"handfast/internal/sqltext"
 )
@@ -236,7 +235,7 @@ func readVerdict(answer []byte, err error) (settled, error) {
 	if errors.Is(err, ErrFencedOff) {
 		err = Refuse(object{"code": "fenced_off", "detail": err.Error()})
 	}
-	if refusal, ok := backport.AsType[*refusal](err); ok {
+	if refusal, ok := errors.AsType[*refusal](err); ok {
 		result.verdict = refused
 		result.answer, err = plainJSON(refusal.body)
 		// Most errors have no exported field, so their message stands for them.

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"sync/atomic"
 
-	"handfast/internal/backport"
 	"handfast/internal/conn"
 	"handfast/internal/sqlconn"
 	"handfast/internal/sqltext"
@@ -181,7 +181,7 @@ func (l *local[T]) use(ctx context.Context, work func(context.Context, T) error)
 		return err
 	}
 	err = work(ctx, db)
-	if _, isRefusal := backport.AsType[*refusal](err); err != nil && !isRefusal && err != ErrLater {
+	if _, isRefusal := errors.AsType[*refusal](err); err != nil && !isRefusal && err != ErrLater {
 		return err
 	}
 	// Neither a result nor a refusal counts if the database has ended the transaction.

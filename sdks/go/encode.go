@@ -58,8 +58,7 @@ func (e encoder) fields(value reflect.Value) (object, error) {
 			continue
 		}
 		// An older node refuses the field even if it is empty.
-		isLabels := value.Field(at).Type() == reflect.TypeFor[*Labels]()
-		if isLabels && value.Field(at).Interface().(*Labels).isEmpty() {
+		if labels, ok := reflect.TypeAssert[*Labels](value.Field(at)); ok && labels.isEmpty() {
 			continue
 		}
 		name, option, _ := strings.Cut(value.Type().Field(at).Tag.Get("api"), ",")

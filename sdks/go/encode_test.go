@@ -36,7 +36,7 @@ func TestBranchesAreWrittenAsTheAPIReadsThem(t *testing.T) {
 		{Branch{SQL: args("{{a}}")}, false, `{"sql":[["x",["{{a}}"]]]}`},
 		{Branch{SQL: args("{{a}}")}, true, `{"sql":[["x",["{{'{{'}}a}}"]]]}`},
 		{Branch{Do: Call{SQL: args("{{a}}")}}, false, `{"do":{"sql":[["x",[{"text":"{{a}}"}]]]}}`},
-		{Branch{SQL: []Statement{{Rows: new(int)}}}, false, `{"sql":[["",[],{"rows":0}]]}`},
+		{Branch{SQL: []Statement{{Rows: new(0)}}}, false, `{"sql":[["",[],{"rows":0}]]}`},
 		{Branch{OrderKey: "{{a}}"}, false, `{"order_key":"{{a}}"}`},
 		{Branch{OrderKey: Template("{{gid}}")}, false, ""},
 		{Branch{OrderKey: Template("{{gid}}")}, true, `{"order_key":"{{gid}}"}`},

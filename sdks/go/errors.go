@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 
-	"handfast/internal/backport"
 	"handfast/internal/conn"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
@@ -155,7 +154,7 @@ func problemOf(p *wire.Problem) *ProblemError {
 }
 
 func hasCode(err error, code string) bool {
-	problem, ok := backport.AsType[*ProblemError](err)
+	problem, ok := errors.AsType[*ProblemError](err)
 	return ok && problem.Code == code
 }
 

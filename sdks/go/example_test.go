@@ -64,7 +64,7 @@ func ExampleClient_Transaction() {
 		return tx.Step(ctx, handfast.Branch{Name: "book", Resource: "hotel", Do: call}, nil)
 	}
 	_, err := hf.Transaction(context.Background(), handfast.Request{GID: "trip-2"}, block)
-	if aborted := (*handfast.AbortedError)(nil); errors.As(err, &aborted) {
+	if aborted, ok := errors.AsType[*handfast.AbortedError](err); ok {
 		fmt.Println(aborted.Code, aborted.Branch, string(aborted.Body))
 	}
 	// Output: service_refused book "no room"

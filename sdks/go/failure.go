@@ -10,7 +10,6 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"handfast/internal/backport"
 	"handfast/internal/wire"
 )
 
@@ -53,7 +52,7 @@ func logFailure(logger *slog.Logger, call *ServiceCall, failure error) {
 
 func withFailure(attributes []any, failure error) []any {
 	attributes = append(attributes, "error", failure)
-	if panicked, ok := backport.AsType[*panicError](failure); ok {
+	if panicked, ok := errors.AsType[*panicError](failure); ok {
 		attributes = append(attributes, "stack", panicked.stack)
 	}
 	return attributes
@@ -63,7 +62,7 @@ func withFailure(attributes []any, failure error) []any {
 // function's place in the source stands for it, with the causes and what the error prints for %+v.
 func exceptionOf(failure error, function any) *wire.WorkerException {
 	name, message, stack := "error", fmt.Sprint(failure), sourceOf(function)
-	if panicked, ok := backport.AsType[*panicError](failure); ok {
+	if panicked, ok := errors.AsType[*panicError](failure); ok {
 		name, stack = "panic", panicked.ownFrames()
 		message = strings.TrimPrefix(message, "panic: ")
 	} else {

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -207,7 +206,7 @@ func (b *eventBatch) handle(ctx context.Context, sent time.Time) error {
 	b.loseLease = func() { cancelHandlers(ErrCallLost) }
 
 	renewCtx, stopRenewing := context.WithCancel(reportCtx)
-	var renewer, handlers backport.WaitGroup
+	var renewer, handlers sync.WaitGroup
 	renewer.Go(func() { b.keepLease(renewCtx, sent) })
 	keys := b.byKey()
 	for range min(b.config.Concurrency, len(keys)) {
@@ -291,7 +290,7 @@ func (b *eventBatch) handleKey(ctx context.Context, events []Event) {
 // callHandler uses a goroutine of its own, so that runtime.Goexit fails only this event.
 func (b *eventBatch) callHandler(event Event) error {
 	err := errGoexit
-	var call backport.WaitGroup
+	var call sync.WaitGroup
 	call.Go(func() {
 		defer recoverInto(&err)
 		err = b.handler(b.handlerCtx, event)

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/conn"
 	"handfast/internal/transport"
 )
@@ -60,14 +59,14 @@ func (d *Database[T]) settleIsolated(
 		watched := func(l *local[T], own []byte) ([]byte, error) {
 			answer, err := work(l, own)
 			hasConflict = l.guard.HasConflict()
-			if _, isRefusal := backport.AsType[*refusal](err); isRefusal && hasConflict {
+			if _, isRefusal := errors.AsType[*refusal](err); isRefusal && hasConflict {
 				return nil, errRefusedAfterConflict
 			}
 			return answer, err
 		}
 		result, err := d.settleOnce(ctx, level, call, watched)
-		_, isUnknown := backport.AsType[*UnknownError](err)
-		_, isPostponed := backport.AsType[*RetryLaterError](err)
+		_, isUnknown := errors.AsType[*UnknownError](err)
+		_, isPostponed := errors.AsType[*RetryLaterError](err)
 		mayRepeat := err != nil && !isUnknown && !isPostponed && try < conflictTriesMax
 		if !mayRepeat || !(hasConflict || conn.IsConflict(err)) || !backoff.Wait(ctx) {
 			return result, err

@@ -16,7 +16,6 @@ import (
 	"sync"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/keys"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
@@ -176,7 +175,7 @@ func (r *keyRule) readBody(w http.ResponseWriter, request *http.Request) (body [
 	}
 	limit := r.RequestBytesMax
 	// The limit may be that of an outer middleware.
-	if tooLong, ok := backport.AsType[*http.MaxBytesError](err); ok {
+	if tooLong, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		isLong, limit = true, tooLong.Limit
 	}
 	switch {

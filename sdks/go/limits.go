@@ -2,12 +2,12 @@ package handfast
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/http"
 	"strconv"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/wire"
 )
 
@@ -73,7 +73,7 @@ func (d *declaration) hasLimitsOf(saga comparedSaga) bool {
 // storeLimits only warns if the token may not store sagas, because it may run a stored version.
 func (s *sagaSet) storeLimits(ctx context.Context, c *Client, d *declaration) error {
 	err := d.send(ctx, c, "PUT", "", new(any))
-	if problem, ok := backport.AsType[*ProblemError](err); ok && problem.Status == 403 {
+	if problem, ok := errors.AsType[*ProblemError](err); ok && problem.Status == 403 {
 		const warning = "handfast: the node keeps other limits of steps: " +
 			"apply the saga with the role `operate`"
 		s.logger().Warn(warning, "saga", d.label(), "error", err)

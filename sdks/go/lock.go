@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"sync"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -59,7 +59,7 @@ func (c *Client) WithLock(
 	defer lose(nil)
 	// The work may go on for a while after a cancellation, and needs the lock until it returns.
 	renewCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
-	var renewer backport.WaitGroup
+	var renewer sync.WaitGroup
 	var lost error
 	renewer.Go(func() {
 		if lost = held.keep(renewCtx); lost != nil {

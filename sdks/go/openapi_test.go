@@ -10,8 +10,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"handfast/internal/backport"
 )
 
 // The fields of the API that the SDK's types lack on purpose. Durations with units do too.
@@ -90,7 +88,7 @@ func (all apiSchemas) check(t *testing.T, place string, typ reflect.Type, schema
 }
 
 func (all apiSchemas) checkFields(t *testing.T, place string, typ reflect.Type, fields object) {
-	for field := range backport.Fields(typ) {
+	for field := range typ.Fields() {
 		name, _, _ := strings.Cut(cmp.Or(field.Tag.Get("api"), field.Tag.Get("json")), ",")
 		if name == "-" {
 			continue

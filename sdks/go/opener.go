@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -240,7 +239,7 @@ func (o *opener) joinHeader(call int) (string, error) {
 // commit it, so the abort is certain even if the node does not respond.
 func (o *opener) abort(ctx context.Context, cause error, hasConflict bool, joined []string) error {
 	reason := blockFailed
-	if _, ok := backport.AsType[noReport](cause); ok {
+	if _, ok := errors.AsType[noReport](cause); ok {
 		reason = callNotJoined
 	}
 	seen := o.askForAbort(ctx, reason, hasConflict)
@@ -259,7 +258,7 @@ func (o *opener) abort(ctx context.Context, cause error, hasConflict bool, joine
 		return same
 	}
 	aborted.cause = cause
-	if unknown, ok := backport.AsType[*UnknownError](cause); ok && unknown.GID == o.gid {
+	if unknown, ok := errors.AsType[*UnknownError](cause); ok && unknown.GID == o.gid {
 		// The result of a step was unknown, but that of the transaction no longer is.
 		aborted.cause = cmp.Or(transport.Cause(ctx), errors.New(unknown.Why))
 	}

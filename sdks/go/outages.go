@@ -5,18 +5,17 @@ import (
 	"errors"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/transport"
 )
 
 // isOutage reports whether a request has failed because of the node or the way to it, so that the
 // same request may succeed later.
 func isOutage(err error) bool {
-	if problem, ok := backport.AsType[*ProblemError](err); ok {
+	if problem, ok := errors.AsType[*ProblemError](err); ok {
 		isFault := problem.Status >= 500 && problem.Code != "events_unreadable"
 		return isFault || problem.Status == 429 || problem.Retryable
 	}
-	_, isUnknown := backport.AsType[*UnknownError](err)
+	_, isUnknown := errors.AsType[*UnknownError](err)
 	return isUnknown || errors.Is(err, ErrUnreachable)
 }
 

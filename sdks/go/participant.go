@@ -13,7 +13,6 @@ import (
 	"time"
 	"unicode"
 
-	"handfast/internal/backport"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -134,7 +133,7 @@ func (p *Participant[T]) Handle(ctx context.Context, event Event, handler EventH
 		}
 		return cause.encode(emitted)
 	})
-	if _, isRefusal := backport.AsType[*refusal](failure); isRefusal {
+	if _, isRefusal := errors.AsType[*refusal](failure); isRefusal {
 		return mistake("an event cannot be refused: emit an event that says what has failed")
 	}
 	if err = cmp.Or(failure, err); err != nil {

@@ -17,7 +17,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/schema"
 	"handfast/internal/values"
 	"handfast/internal/wire"
@@ -363,8 +362,7 @@ func (d *declaration) definition() (json.RawMessage, error) {
 	for at, branch := range d.branches {
 		options := wire.StepOptions{OnExhausted: branch.OnExhausted}
 		if branch.Limit != (StepLimit{}) {
-			limit := wire.StepLimit(branch.Limit)
-			options.Limit = &limit
+			options.Limit = new(wire.StepLimit(branch.Limit))
 		}
 		if options != (wire.StepOptions{}) {
 			defaults.Steps[branch.Name] = options
@@ -386,8 +384,7 @@ func (d *declaration) definition() (json.RawMessage, error) {
 // labels. Each replaces the definition's label of its name.
 func (s *Saga[In]) WithLabels(labels Labels) *Saga[In] {
 	labelled := *s
-	labels = maps.Clone(labels)
-	labelled.startLabels = &labels
+	labelled.startLabels = new(maps.Clone(labels))
 	return &labelled
 }
 
@@ -433,7 +430,7 @@ func (s *Saga[In]) begin(
 	// A repeated request has new defaults, and may reach other code. It must still find its run.
 	var first wire.Transaction
 	if failure := c.send(ctx, "GET", pathOf(gid), nil, &first); failure != nil {
-		if problem, ok := backport.AsType[*ProblemError](failure); ok && problem.Status < 500 {
+		if problem, ok := errors.AsType[*ProblemError](failure); ok && problem.Status < 500 {
 			return err
 		}
 		return &UnknownError{gid, "another version may have this run: " + failure.Error()}

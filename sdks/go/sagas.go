@@ -3,6 +3,7 @@ package handfast
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -12,7 +13,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"handfast/internal/backport"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -263,7 +263,7 @@ func explainVersionTaken(err error) error {
 	const cure = "If this is an old version that must stay as it was, give it its own unchanged " +
 		"copy of the input type, and let it start the same versions of other sagas as before: " +
 		"only a new version gets the new type, or starts the new child."
-	problem, ok := backport.AsType[*ProblemError](err)
+	problem, ok := errors.AsType[*ProblemError](err)
 	if ok && problem.Code == "saga_version_taken" {
 		problem.Cure = withCure(problem.Cure, cure)
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -17,7 +18,6 @@ import (
 	"strings"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/wire"
 )
 
@@ -171,9 +171,9 @@ func (s *Service) accept(answer func(*ServiceCall) (settled, error)) http.Handle
 		if err == nil {
 			result, err = recovering(call)
 		}
-		if rejected, ok := backport.AsType[*rejection](err); ok {
+		if rejected, ok := errors.AsType[*rejection](err); ok {
 			rejected.writeMarked(w)
-		} else if later, ok := backport.AsType[*RetryLaterError](err); ok {
+		} else if later, ok := errors.AsType[*RetryLaterError](err); ok {
 			later.write(w)
 		} else if err == errInProgress {
 			const detail = "another attempt of this step has not ended"
@@ -193,7 +193,7 @@ func (s *Service) accept(answer func(*ServiceCall) (settled, error)) http.Handle
 
 func (s *Service) read(w http.ResponseWriter, r *http.Request) (*ServiceCall, error) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, s.config.BodyBytesMax))
-	if _, isLong := backport.AsType[*http.MaxBytesError](err); isLong {
+	if _, isLong := errors.AsType[*http.MaxBytesError](err); isLong {
 		return nil, reject(413, "body_too_long", "The body was not read.", "raise BodyBytesMax")
 	} else if err != nil {
 		return nil, reject(408, "body_cut_off", "The body was not read.", err.Error())

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"sync"
 
-	"handfast/internal/backport"
 	"handfast/internal/conn"
 	"handfast/internal/wire"
 )
@@ -245,7 +244,7 @@ func sendToAll(
 ) error {
 	errs, sendings := make([]error, len(sessions)), make([]sending, len(sessions))
 	await := func(at int) { errs[at] = finish(sessions[at], sendings[at].wait()) }
-	var others backport.WaitGroup
+	var others sync.WaitGroup
 	for at, s := range sessions {
 		switch sendings[at] = start(s); {
 		case sendings[at].isStarted:

@@ -3,13 +3,13 @@ package handfast
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"net/url"
 	"strconv"
 	"strings"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -50,7 +50,7 @@ func (c *Client) Retry(
 		try := &opener{client: c, request: request}
 		result, err := try.run(ctx, block)
 		// Two tries could commit if one were opened before the abort of the last is certain.
-		aborted, ok := backport.AsType[*AbortedError](err)
+		aborted, ok := errors.AsType[*AbortedError](err)
 		if !ok || !try.isAborted {
 			return result, err
 		}

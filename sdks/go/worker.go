@@ -11,11 +11,11 @@ import (
 	"os/signal"
 	"regexp"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -284,8 +284,8 @@ func (w *Worker) prepareWhenReachable() error {
 		if w.taking.Err() != nil {
 			return nil
 		}
-		problem, isProblem := backport.AsType[*ProblemError](err)
-		_, isUnknown := backport.AsType[*UnknownError](err)
+		problem, isProblem := errors.AsType[*ProblemError](err)
+		_, isUnknown := errors.AsType[*UnknownError](err)
 		isBusy := isProblem && (problem.Status >= 500 || problem.Status == 429)
 		if !isBusy && !isUnknown && !errors.Is(err, ErrUnreachable) {
 			return err
@@ -359,7 +359,7 @@ func (w *Worker) installBarriers(ctx context.Context) error {
 
 func (w *Worker) work() {
 	tookLast := make(chan struct{})
-	var helpers backport.WaitGroup
+	var helpers sync.WaitGroup
 	helpers.Go(func() { w.takeCalls(tookLast) })
 	helpers.Go(w.limitStop)
 	if w.rowsKeptFor() > 0 {
@@ -368,7 +368,7 @@ func (w *Worker) work() {
 	w.reportResults(tookLast)
 	w.endRequests(ErrWorkerStopped)
 	helpers.Wait()
-	if refusal, ok := backport.AsType[*ProblemError](context.Cause(w.requests)); ok {
+	if refusal, ok := errors.AsType[*ProblemError](context.Cause(w.requests)); ok {
 		w.err = refusal
 	} else if running, held := w.calls.counts(); held > 0 {
 		w.err = mistake("the worker has stopped with %d functions that have not returned, and %d "+

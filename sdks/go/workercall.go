@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"handfast/internal/backport"
 	"handfast/internal/transport"
 	"handfast/internal/values"
 	"handfast/internal/wire"
@@ -46,7 +45,7 @@ func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
 		result := wire.WorkerResult{Outcome: "failed"}
 		if failure == nil {
 			result = answer.result()
-		} else if later, ok := backport.AsType[*RetryLaterError](failure); ok {
+		} else if later, ok := errors.AsType[*RetryLaterError](failure); ok {
 			result.Exception = w.describeRetryLater(call, failure)
 			result.RetryAfter = later.afterMs()
 		} else {
@@ -123,7 +122,7 @@ func (f functions[In, Out, T]) answerUnlessCancelled(
 	work := f.workFor(ctx, received)
 	unlessCancelled := func(l *local[T], own []byte) ([]byte, error) {
 		answer, err := work(l, own)
-		if _, isRefusal := backport.AsType[*refusal](err); err == nil || isRefusal {
+		if _, isRefusal := errors.AsType[*refusal](err); err == nil || isRefusal {
 			err = cmp.Or(transport.Cause(ctx), err)
 		}
 		return answer, err

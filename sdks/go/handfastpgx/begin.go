@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"handfast/internal/backport"
 	"handfast/internal/conn"
 )
 
@@ -117,7 +116,7 @@ func (p *pinned) bind(sql string, args []any) (add func(*pgconn.Batch)) {
 		return nil
 	}
 	return func(batch *pgconn.Batch) {
-		addPrepared(batch, statement, values.ParamValues, values.ParamFormats)
+		batch.ExecStatement(statement, values.ParamValues, values.ParamFormats, nil)
 	}
 }
 
@@ -162,7 +161,7 @@ func (p *pinned) sendBegin(
 func (p *pinned) noteFailedBegin(ctx context.Context, err error) error {
 	cache := p.cache()
 	cache.begunTemplate = nil
-	refusal, isRefused := backport.AsType[*pgconn.PgError](err)
+	refusal, isRefused := errors.AsType[*pgconn.PgError](err)
 	if isRefused && refusal.Code == noSuchStatement {
 		cache.outdateAll()
 		if cache.real.TxStatus() == 'I' || cache.real.Exec(ctx, "ROLLBACK").Close() == nil {

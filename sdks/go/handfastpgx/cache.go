@@ -86,22 +86,7 @@ func (c *statementCache) batchOf(ctx context.Context, all []conn.Bound) (*pgconn
 		if err != nil {
 			return nil, err
 		}
-		addPrepared(batch, statement, params, nil)
+		batch.ExecStatement(statement, params, nil, nil)
 	}
 	return batch, nil
-}
-
-// statementBatch is a *pgconn.Batch of a later pgx, which saves the server a description.
-type statementBatch interface {
-	ExecStatement(statement *pgconn.StatementDescription, params [][]byte, formats, results []int16)
-}
-
-func addPrepared(
-	batch *pgconn.Batch, statement *pgconn.StatementDescription, params [][]byte, formats []int16,
-) {
-	if newer, ok := any(batch).(statementBatch); ok {
-		newer.ExecStatement(statement, params, formats, nil)
-	} else {
-		batch.ExecPrepared(statement.Name, params, formats, nil)
-	}
 }

@@ -78,11 +78,8 @@ func (r *rows) FieldDescriptions() (fields []pgconn.FieldDescription) {
 	return fields
 }
 
-// TypeMap is part of pgx.Rows only in later versions of pgx.
 func (r *rows) TypeMap() (types *pgtype.Map) {
-	if newer, ok := r.real.(interface{ TypeMap() *pgtype.Map }); ok {
-		r.read(func() { types = newer.TypeMap() })
-	}
+	r.read(func() { types = r.real.TypeMap() })
 	return types
 }
 

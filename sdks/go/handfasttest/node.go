@@ -108,7 +108,7 @@ func (n *Node) Worker(
 	t testing.TB, config handfast.WorkerConfig, sagas ...handfast.AnySaga,
 ) *handfast.Worker {
 	t.Helper()
-	config.Logger = cmp.Or(config.Logger, slog.New(slog.NewTextHandler(outputOf(t), nil)))
+	config.Logger = cmp.Or(config.Logger, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	worker := n.Client.Worker(config, sagas...)
 	if err := worker.Start(t.Context()); err != nil {
 		t.Fatal(err)

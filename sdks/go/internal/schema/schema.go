@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"handfast/internal/backport"
 )
 
 type object = map[string]any
@@ -85,7 +83,7 @@ func ofStruct(t reflect.Type, outer []reflect.Type) object {
 }
 
 func collect(t reflect.Type, outer []reflect.Type, isPresent bool, fields map[string]field) {
-	for one := range backport.Fields(t) {
+	for one := range t.Fields() {
 		tag := one.Tag.Get("json")
 		options := strings.Split(tag, ",")
 		name, inner, isPointer := options[0], one.Type, one.Type.Kind() == reflect.Pointer

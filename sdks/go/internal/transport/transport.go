@@ -14,10 +14,10 @@ import (
 	"net/http/httptrace"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/wire"
 )
 
@@ -191,7 +191,7 @@ func (t *Transport) attempt(
 ) (Response, attemptResult) {
 	callerCtx := ctx
 	began := time.Now()
-	var watcher backport.WaitGroup
+	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	ctx, stop := context.WithTimeout(ctx, within)
 	defer stop()

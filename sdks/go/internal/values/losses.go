@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"handfast/internal/backport"
 	"handfast/internal/frozen"
 )
 
@@ -77,7 +76,7 @@ func pathUnless(isSame bool, path string) []string {
 }
 
 func (c comparison) inFields(given, got reflect.Value, path string) (paths []string) {
-	for field := range backport.Fields(given.Type()) {
+	for field := range given.Type().Fields() {
 		name, isWritten := nameOf(field)
 		if !isWritten && frozen.MayBeLeftOut(given.Type(), field) {
 			continue

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"handfast/internal/backport"
 )
 
 // The results of hasReader and writtenFields, by type.
@@ -106,7 +104,7 @@ func writtenFields(t reflect.Type) map[string]reflect.StructField {
 func collect(
 	t reflect.Type, at []int, outer []reflect.Type, fields map[string]reflect.StructField,
 ) {
-	for field := range backport.Fields(t) {
+	for field := range t.Fields() {
 		field.Index = slices.Concat(at, field.Index)
 		name, isWritten := nameOf(field)
 		other, isTaken := fields[name]
