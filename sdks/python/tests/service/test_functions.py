@@ -294,3 +294,16 @@ async def test_a_route_of_the_application_still_decodes_a_chunked_body():
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app)) as http:
         response = await http.post("http://shop/step", content=chunks(), headers=kind)
     assert response.json().get("code") == "bad_signature"
+
+
+def test_the_type_of_db_need_not_be_imported():
+    @new_saga().transaction
+    def a(input: int, db: OnlyForTypeCheckers) -> int:  # noqa: F821
+        return input
+
+
+def test_a_missing_type_of_the_input_is_named():
+    with pytest.raises(TypeError, match="the type of `input` in `a`: name 'Missing'"):
+
+        @new_saga().transaction
+        def a(input: Missing, db) -> None: ...  # noqa: F821

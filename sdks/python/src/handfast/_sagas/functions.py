@@ -6,6 +6,7 @@ import inspect
 import logging
 import types
 import typing
+from annotationlib import Format
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, partial
@@ -54,7 +55,8 @@ class Function:
     def __init__(self, work: Callable[..., Any], name: str, sources: Mapping[str, Source]) -> None:
         self.work, self.name, self._input = work, name, sources["input"].hint
         self.is_async = any(map(inspect.iscoroutinefunction, (work, type(work).__call__)))
-        signature = inspect.signature(work)
+        # A name that is imported only for type checkers stays a reference, until `_hint` needs it.
+        signature = inspect.signature(work, annotation_format=Format.FORWARDREF)
         self.returns = self._hint("return", signature.return_annotation, Any)
         self.readers: list[values.Reader] = []
         self.is_delivery = False
@@ -201,7 +203,7 @@ class Function:
         try:
             result = self.work(**arguments)
             return await resolved(result)
-        except (Refused, RetryLater):
+        except Refused, RetryLater:
             raise
         except Exception as error:
             if refusal := returned.refusal_in(error):
