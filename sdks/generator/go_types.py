@@ -110,7 +110,7 @@ def struct_field(name: str, field: str) -> tuple[str, str, str]:
 def aligned(rows: list[tuple[str, ...]]) -> str:
     """Indented lines whose columns are aligned as gofmt aligns them."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = [" ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    lines = [" ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in rows]
     return "".join(f"\t{line}\n" for line in lines)
 
 

@@ -20,7 +20,7 @@ OWN_BODIES = (
 RELEASED_BASES = {"FlowRunSummary": "_RunHead"}
 SCALARS = {"string": "str", "integer": "int", "number": "float", "boolean": "bool", None: "Any"}
 
-# Python 3.10 lacks `NotRequired`, so required and optional fields need a class each.
+# Required and optional fields have a class each, because the released types have these bases.
 HEADER = '''"""The JSON of the API, under the names that /openapi.json gives it and explains.
 
 A class with an underscore holds the fields that are always there, or those named like a keyword.

@@ -2,9 +2,6 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 # The longest wait for anything, in seconds. It only turns a hang into a failure.
 PATIENCE = 60
@@ -15,7 +12,7 @@ WRITE_TOKEN = "conformance-write-0123456789"
 SECRET = "conformance-secret-0123456789"
 
 
-def eventually(look: Callable[[], T]) -> T:
+def eventually[T](look: Callable[[], T]) -> T:
     """Returns the first true result. Databases and the node have no event to wait for."""
     end, pause = time.monotonic() + PATIENCE, 0.05
     while not (found := look()):

@@ -22,7 +22,7 @@ class Original:
                 [*command, "forks"], cwd=directory, env=variables, stdin=other_end
             )
 
-    def fork(self, *values: str) -> "Copy":
+    def fork(self, *values: str) -> Copy:
         (its_input, stdin), (stdout, its_output) = os.pipe(), os.pipe()
         with self._lock:
             socket.send_fds(self._requests, [" ".join(values).encode()], [its_input, its_output])

@@ -111,7 +111,7 @@ async def run_block(block: Any, command: Json, work: Callable[[], Any]) -> Json:
             await run_work(command, work)
     except (handfast.Aborted, handfast.AlreadyCommitted, handfast.Unknown) as end:
         return outcome_of(end) | {"ran": ran}
-    except (OwnError, sqlalchemy.exc.DBAPIError):
+    except OwnError, sqlalchemy.exc.DBAPIError:
         pass
     except RuntimeError:
         # The block refuses to commit after the application's own commit or rollback.
@@ -171,7 +171,7 @@ async def retried(hf: Any, command: Json, options: Json) -> Json:
         told = outcome_of(runs[-1][0].result)
     except (handfast.Aborted, handfast.AlreadyCommitted, handfast.Unknown) as end:
         told = outcome_of(end)
-    except (OwnError, sqlalchemy.exc.DBAPIError, RuntimeError):
+    except OwnError, sqlalchemy.exc.DBAPIError, RuntimeError:
         told = {"outcome": runs[-1][0].outcome, "gid": runs[-1][0].gid}
     return told | {"ran": bool(runs), "runs": len(runs)} | (runs[-1][1].report if runs else {})
 

@@ -1,7 +1,7 @@
 """The commands for deciders, reads of the past, and read models with versions."""
 
 import dataclasses
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from python_api import IS_ASYNC, Json, callback, done, sessions, stop
@@ -67,7 +67,7 @@ async def execute(hf: Any, command: Json) -> Json:
 async def load(hf: Any, command: Json) -> Json:
     as_of = {name: command.get(name) for name in ("version", "position")}
     if "at_ms" in command:
-        epoch = datetime.fromtimestamp(0, timezone.utc)
+        epoch = datetime.fromtimestamp(0, UTC)
         as_of["at"] = epoch + timedelta(milliseconds=command["at_ms"])
     loaded = await done(accounts(hf, command).load(command["stream"], **as_of))
     return {"state": loaded.state, "version": loaded.version, "events_read": loaded.events_read}

@@ -5,13 +5,13 @@ from __future__ import annotations
 import enum
 import uuid
 from dataclasses import dataclass, field
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
-from typing import Literal
+from typing import Literal, NotRequired
 
 import pydantic
 import pytest
-from typing_extensions import NotRequired, TypedDict
+from typing_extensions import TypedDict
 
 from handfast import BadRequest, Saga, json
 from handfast._types import Misfit, as_input, load, plain, schema_of
@@ -55,7 +55,7 @@ VALUE = Everything(
     Size.SMALL,
     {"city": "Oslo"},
     Part(name="a", parts=[Part(name="b")]),
-    datetime(2027, 1, 31, tzinfo=timezone.utc),
+    datetime(2027, 1, 31, tzinfo=UTC),
     (1, date(2027, 1, 31)),
     {1: 0.5},
     {"y", "x"},

@@ -2,7 +2,7 @@
 
 import contextlib
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
 import psycopg2
@@ -138,7 +138,7 @@ async def test_requests_commit_and_roll_back_with_the_transaction(shop, recorder
 async def test_options_have_the_names_that_the_node_reads(shop):
     served = Saga("served", version=2, resource="shop", prefix="/sagas")
     options = {"order_key": "{{k}}", "retry": {"within": 60}, "responses": {"done": [409]}}
-    until = datetime(2030, 1, 1, tzinfo=timezone.utc)
+    until = datetime(2030, 1, 1, tzinfo=UTC)
     async with shop.transaction():
         await done(shop.outbox.start_saga(served, gid="a", labels={"who": "{{x}}", "no": None}))
         await done(shop.outbox.start_saga("named", {"n": 1}, "b", version=4, delay="10m"))

@@ -57,7 +57,7 @@ _wait_cancellation: ContextVar[cancellation.Cancellation | None] = ContextVar(
 )
 
 
-def block(flow: Flow[T]) -> T:
+def block[T](flow: Flow[T]) -> T:
     """Runs a flow that never suspends."""
     try:
         flow.send(None)
@@ -67,7 +67,7 @@ def block(flow: Flow[T]) -> T:
     raise TypeError("a blocking client cannot await: use AsyncHandfast")
 
 
-def block_until_cancelled(flow: Flow[T]) -> T:
+def block_until_cancelled[T](flow: Flow[T]) -> T:
     """As `block`, for a long wait. It raises `Cancelled` if a worker cancels its function."""
     token = _wait_cancellation.set(cancellation._pending())
     try:
@@ -273,7 +273,7 @@ class BlockingIo:
                         return _late(within)
             finally:
                 response.close()
-        except (httpx.ReadTimeout, httpx.WriteTimeout):
+        except httpx.ReadTimeout, httpx.WriteTimeout:
             return _late(within)
         except httpx.HTTPError as error:
             return _fault(error)
@@ -367,7 +367,7 @@ class AsyncIo:
                         return _late(within)
             finally:
                 await response.aclose()
-        except (httpx.ReadTimeout, httpx.WriteTimeout):
+        except httpx.ReadTimeout, httpx.WriteTimeout:
             return _late(within)
         except httpx.HTTPError as error:
             return _fault(error)

@@ -79,7 +79,7 @@ class ResponseParser:
         except StopIteration as end:
             response: LeanResponse = end.value
             return response
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             raise httpx.RemoteProtocolError("the answer is not HTTP/1.1") from None
         if self._has_ended:
             raise httpx.RemoteProtocolError("the connection has ended before the answer")
@@ -134,7 +134,7 @@ class ResponseParser:
 def _failing_as(kind: type[httpx.TransportError]) -> Iterator[None]:
     try:
         yield
-    except (TimeoutError, asyncio.TimeoutError) as error:
+    except TimeoutError as error:
         late = httpx.ConnectTimeout if kind is httpx.ConnectError else httpx.ReadTimeout
         raise late("timed out") from error
     except OSError as error:

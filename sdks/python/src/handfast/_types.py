@@ -173,7 +173,7 @@ def write(value: Any, schema: Schema | None = None) -> Any:
     """The JSON of a value, with the parts that a model would lose. `schema` is that of an input."""
     try:
         tree = plain(value)
-    except (ValueError, RuntimeError):
+    except ValueError, RuntimeError:
         # pydantic writes only bytes that are UTF-8.
         tree = plain(_models.with_bytes_as_text(value))
     tree = _models.restored(value, tree, write)
@@ -328,8 +328,7 @@ def _scalar(kind: Any, value: Any) -> Any:
         return kind(value)
     if isinstance(value, str):
         if kind in (date, datetime):
-            # Python 3.10 does not read `Z`.
-            return kind.fromisoformat(_models.unmarked(value).upper().replace("Z", "+00:00"))
+            return kind.fromisoformat(_models.unmarked(value).upper())
         if kind is uuid.UUID or (kind is Decimal and Decimal(value).is_finite()):
             return kind(value)
     raise ValueError(f"it is no {kind.__name__}")

@@ -44,7 +44,7 @@ from .with_commit import WithCommit
 from .worker import Options, Worker
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 __all__ = ["AsyncHandfast", "Handfast"]
 

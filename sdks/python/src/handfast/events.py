@@ -19,7 +19,7 @@ from .errors import BadRequest, HandfastError, NotFound, Unknown
 from .wire import AppendedEvents, EventPage, StreamPage
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 __all__ = ["Appended", "AsyncEvents", "Event", "Events", "Expect", "Filter", "NewEvent"]
 

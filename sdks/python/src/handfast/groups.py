@@ -24,7 +24,7 @@ from .errors import HandfastError, ProblemError, Unknown
 from .events import Event
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 __all__ = ["AsyncGroup", "Group", "Settings", "Stop", "WorkerOptions"]
 

@@ -7,7 +7,6 @@ import contextlib
 import logging
 import os
 import socket
-import sys
 import threading
 import uuid
 from collections.abc import Callable
@@ -264,7 +263,7 @@ class AsyncLock(_Lease):
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self._keeper.cancel()
         is_ours = self._has_cancelled
-        if is_ours and self._task and sys.version_info >= (3, 11):
+        if is_ours and self._task:
             is_ours = self._task.uncancel() == 0
         why = await self._link.io.shielded(self._release())
         is_cut_off = is_ours and isinstance(error, asyncio.CancelledError)

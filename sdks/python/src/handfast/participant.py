@@ -28,7 +28,7 @@ from .groups import _StoppedWaiting
 from .template import Template
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
     from .client import AsyncHandfast, Handfast
     from .groups import Settings, Stop, WorkerOptions

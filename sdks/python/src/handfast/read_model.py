@@ -16,7 +16,7 @@ from .errors import BadRequest, Forbidden, NotFound, Unreachable
 from .events import PAGE, Event, Filter, checked, last_position, read_page
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
     from .client import AsyncHandfast, Handfast
     from .groups import Stop
@@ -141,7 +141,7 @@ class _Projector:
             except Mismatch as error:
                 await self._report(str(error))
                 raise
-            except (BadRequest, Forbidden):
+            except BadRequest, Forbidden:
                 raise
             except Exception as error:
                 if not isinstance(error, Unreachable):

@@ -4,7 +4,6 @@ import asyncio
 import logging
 import math
 import pickle
-import sys
 from datetime import timedelta
 
 import flask
@@ -160,7 +159,6 @@ def test_a_step_that_is_put_off_beyond_its_time_is_undone(saga, db):
     assert test.calls == ["charge", "charge", "refund", "refund"]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="it has no task groups")
 def test_a_group_of_tasks_that_all_ask_to_retry_waits_for_the_longest():
     saga = Saga("order", version=1)
 

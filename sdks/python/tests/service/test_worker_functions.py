@@ -5,7 +5,6 @@ import concurrent.futures
 import dataclasses
 import functools
 import itertools
-import sys
 import threading
 from types import SimpleNamespace
 
@@ -147,7 +146,6 @@ def test_a_blocking_decorator_of_an_async_function_is_named(hf):
         hf.run_saga(saga)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="TaskGroup is new in Python 3.11")
 def test_a_refusal_in_a_task_group_is_a_refusal(hf):
     saga = Saga("group", version=1)
 

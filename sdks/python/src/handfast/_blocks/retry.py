@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Awaitable, Callable
-from typing import Protocol, TypeVar, cast
+from typing import Protocol, cast
 
 from .. import wire
 from .._io import Backoff
@@ -18,9 +18,6 @@ class _TransactionBlock(Protocol):
     @property
     def _run(self) -> Open: ...
 
-
-T = TypeVar("T")
-B = TypeVar("B", bound=_TransactionBlock)
 
 # After so many tries of others, the latest one is looked up.
 _SKIP_EVERY = 8
@@ -54,7 +51,7 @@ async def _latest_try(link: Link, gid: str, number: int) -> int:
     return number
 
 
-async def retry(
+async def retry[B: _TransactionBlock, T](
     gid: str, new_block: Callable[[str], B], work: Callable[[B], Awaitable[T]], attempts: int
 ) -> T:
     """Opens a try only when the one before it is known to be aborted.

@@ -139,7 +139,7 @@ class Work:
     def _adding(self) -> Iterator[None]:
         try:
             yield
-        except (Unknown, Aborted, AlreadyCommitted):
+        except Unknown, Aborted, AlreadyCommitted:
             # These are noted already, and a repeat can settle what is unknown.
             raise
         except Exception as error:

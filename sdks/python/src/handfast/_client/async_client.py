@@ -43,7 +43,7 @@ from . import waiting_runs
 from .run_list import RunList
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 T = TypeVar("T")
 

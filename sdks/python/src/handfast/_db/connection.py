@@ -11,13 +11,11 @@ import inspect
 import re
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from . import autocommit
 from .session_events import only_for_work
 from .sql import BARRIER
-
-T = TypeVar("T")
 
 _DRIVERS = {
     "psycopg": "postgres",
@@ -35,7 +33,7 @@ ENDS_EARLY = (
 USE_ASYNC = "this needs asyncio: use the function whose name ends in `_async`"
 
 
-def finish(flow: Coroutine[Any, Any, T]) -> T:
+def finish[T](flow: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine that awaits only blocking code."""
     try:
         flow.send(None)

@@ -9,7 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any, Generic, NamedTuple, Protocol, TypeVar, cast
 
 from .. import _types, json, wire
@@ -21,7 +21,7 @@ from ..events import PAGE, Event, NewEvent, _append, read_page
 from ..template import literal
 
 _log = logging.getLogger("handfast")
-_EPOCH = datetime.fromtimestamp(0, timezone.utc)
+_EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 class Decider(Protocol):
@@ -196,7 +196,7 @@ class Streams(Generic[S]):
         if as_of is None and self._is_snapshot_due(loaded):
             try:
                 await self._keep(loaded)
-            except (HandfastError, Unknown):
+            except HandfastError, Unknown:
                 pass  # Without it, the next load only takes longer.
             except (TypeError, ValueError) as error:
                 _log.warning("`%s` gets no snapshot: %s", stream, error)
@@ -317,7 +317,7 @@ class Streams(Generic[S]):
             if kept["format"] != self._snapshots.format:
                 return None
             state = _types.load(self._state, kept["state"], "state")
-        except (HandfastError, _types.Misfit):
+        except HandfastError, _types.Misfit:
             return None
         loaded = Loaded(
             stream, state, self._codec, kept["version"], kept["position"], kept["at_ms"]
@@ -331,7 +331,9 @@ def _snapshot_path(stream: str) -> str:
     return f"/v1/snapshots/{escape(stream)}"
 
 
-def _executed(streams: dict[str, Loaded[S]], position: int, repeated: bool) -> Executed[S]:
+def _executed[S: Decider](
+    streams: dict[str, Loaded[S]], position: int, repeated: bool
+) -> Executed[S]:
     return Executed({name: loaded.state for name, loaded in streams.items()}, position, repeated)
 
 

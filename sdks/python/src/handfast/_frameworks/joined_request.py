@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from .. import json
 from .._blocks.join_headers import JOINED, JOINED_CALL, NO_BRANCHES, check_method
@@ -13,7 +13,6 @@ from ..client import AsyncHandfast, Handfast
 from ..errors import JoinRefused
 from ..joining import AsyncJoined, Joined
 
-R = TypeVar("R")
 _Mark = Callable[[Any], Any]
 
 
@@ -21,7 +20,7 @@ class _ErrorResponse(Exception):
     """Ends the block of a handler that has returned the response for an error."""
 
 
-async def respond(
+async def respond[R](
     hf: Handfast | AsyncHandfast,
     request: Any,
     handle: Callable[[Joined | AsyncJoined], Awaitable[R]],

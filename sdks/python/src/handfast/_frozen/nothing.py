@@ -63,7 +63,7 @@ def returns_values(work: Callable[..., Any]) -> bool:
     """Whether its source shows that the function has results, so that None is a missing one."""
     try:
         function = ast.parse(textwrap.dedent(inspect.getsource(work))).body[0]
-    except (OSError, TypeError, SyntaxError):
+    except OSError, TypeError, SyntaxError:
         return False
     # The source of a lambda is that of the statement around it.
     is_own = getattr(function, "name", None) == inspect.unwrap(work).__name__

@@ -9,14 +9,11 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
-from typing import TypeVar
 
 from .._io import Backoff, Flow, block
 from ..errors import HandfastError, MissingHandlers, Unknown
 from .lease_renewal import may_pass
 from .node_calls import Deferred, Link
-
-T = TypeVar("T")
 
 _log = logging.getLogger("handfast")
 _PAUSE_SECONDS_MAX = 1.0
@@ -24,7 +21,7 @@ _PAUSE_SECONDS_MAX = 1.0
 _ATTEMPT_SECONDS = 3.0
 
 
-async def now_or_later(link: Link, task: str, work: Callable[[Link], Flow[T]]) -> T | None:
+async def now_or_later[T](link: Link, task: str, work: Callable[[Link], Flow[T]]) -> T | None:
     """Returns `None` if the work is left to a thread. `link.deferred[task]` then has it.
 
     `task` names the work in the log. The work must be safe to repeat.

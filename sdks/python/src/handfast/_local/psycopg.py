@@ -43,7 +43,7 @@ def _can_count_transactions(db: Any) -> bool:
     return has_parts and not db.pgconn.pipeline_status
 
 
-def _simple_query(db: Any, statements: list[str]) -> Generator[Any, Any, None]:
+def _simple_query(db: Any, statements: list[str]) -> Generator[Any, Any]:
     """For the connection's `wait`. Unlike a cursor, it begins no transaction."""
     text = ";".join(statements)
     db.pgconn.send_query(text.encode() if text.isascii() else text.encode(db.info.encoding))

@@ -74,7 +74,7 @@ def check_fixed(hint: Any, tree: Any, loaded: Any, place: str, warn: Callable[[s
     again = _types.load(hint, tree, place)
     try:
         first, second = _types.write(loaded), _types.write(again)
-    except (TypeError, ValueError, RuntimeError):
+    except TypeError, ValueError, RuntimeError:
         # A type that is only read need not be writable.
         first = second = None
     for path in varying(tree, first, second):

@@ -31,7 +31,7 @@ def write(hint: Any, value: Any) -> dict[str, Any] | None:
         return None
     try:
         written: dict[str, Any] = writer(value)
-    except (_NeedsCheck, AttributeError):
+    except _NeedsCheck, AttributeError:
         return None
     return written
 

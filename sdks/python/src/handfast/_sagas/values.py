@@ -85,7 +85,7 @@ def write_input(hint: Any, value: Any, schema: Schema | None) -> Input:
         paths = {*defaults.varying(given, first, second)}
         sent = defaults.completed(given, first, [schema], paths)
         _types.load(hint, sent, "input")
-    except (TypeError, ValueError, RuntimeError):
+    except TypeError, ValueError, RuntimeError:
         # The type cannot read its own JSON. The first function refuses a default that varies.
         return Input(given, given)
     return Input(given, sent, paths)

@@ -184,7 +184,7 @@ async def _is_for_development(link: Link) -> bool:
     try:
         identity: wire.Identity = await link.json("GET", "/v1/login")
         return bool(identity.get("dev"))
-    except (ProblemError, NotHandfast):
+    except ProblemError, NotHandfast:
         return False
 
 

@@ -100,7 +100,7 @@ async def _watched(db: Db, step: RunningStep) -> AsyncIterator[None]:
                 db.refusing("commit", "rollback", error=lambda: step.watch.refuse(ENDS_EARLY)),
             ):
                 yield
-        except (Refused, FencedOff):
+        except Refused, FencedOff:
             # The function may have made a refusal of a guard's error.
             step.watch.check()
             step.has_failed = False

@@ -41,7 +41,7 @@ class InProgress(Exception):
     """Another attempt holds the lease, and is alive."""
 
 
-def spawn(flow: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+def spawn[T](flow: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     task = asyncio.create_task(flow)
     _tasks.add(task)
     task.add_done_callback(_tasks.discard)

@@ -38,8 +38,7 @@ class Renewer:
     def start(self, urls: list[str], ca_file: str | None) -> None:
         try:
             self._spawn()
-        # Before Python 3.12, Windows lacks `os.set_blocking`.
-        except (OSError, AttributeError) as error:
+        except OSError as error:
             self._warn(f"cannot start ({error})")
             return
         self._is_running = True
@@ -93,7 +92,7 @@ class Renewer:
         try:
             while data:
                 data = data[self._input.write(data) :]
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._note_end()
 
     def _note_end(self) -> None:

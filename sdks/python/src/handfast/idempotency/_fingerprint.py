@@ -57,7 +57,7 @@ def fingerprint(rule: Rule, request: Request) -> tuple[dict[str, str], bool]:
         try:
             value = _read(request.body)
             whole = _of_json(value)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             value = _MISSING
     whole = whole or _of_bytes(request.body, kind, parameters)
     found = {pointer: _at(value, pointer) for pointer in rule.fields}

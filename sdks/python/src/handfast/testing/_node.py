@@ -13,7 +13,7 @@ import sys
 import tempfile
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import httpx
@@ -121,7 +121,7 @@ class Node:
             clock: wire.ClockTime = block(
                 hf._link.json("POST", "/v1/clock:advance", body, once=True)
             )
-        return datetime.fromtimestamp(clock["now_ms"] / 1000, timezone.utc)
+        return datetime.fromtimestamp(clock["now_ms"] / 1000, UTC)
 
     def log(self) -> str:
         """What the node has logged since its last start."""

@@ -28,7 +28,7 @@ from ..worker import Options
 from ._node import Node
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 _ENDED = ("committed", "aborted", "mixed")
 # How long a run may take to come from an outbox table.
@@ -223,7 +223,7 @@ class SagaTest:
     def _stays_open(self, gid: str, end: float) -> bool:
         try:
             return self._settle(gid, end)["state"] not in _ENDED
-        except (NotFound, BadRequest):
+        except NotFound, BadRequest:
             # The lock's holder is the owner of a lease.
             return True
 
