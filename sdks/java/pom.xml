@@ -25,22 +25,22 @@
   </modules>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <druid.version>1.2.27</druid.version>
-    <dynamic-datasource.version>4.3.1</dynamic-datasource.version>
-    <feign.version>13.6</feign.version>
-    <hibernate6.version>6.6.53.Final</hibernate6.version>
+    <druid.version>1.2.28</druid.version>
+    <dynamic-datasource.version>4.6.0</dynamic-datasource.version>
+    <feign.version>13.20</feign.version>
+    <hibernate6.version>6.6.59.Final</hibernate6.version>
     <hikari.version>7.1.0</hikari.version>
-    <jackson2.version>2.23.0</jackson2.version>
-    <jackson3.version>3.3.0</jackson3.version>
-    <junit.version>5.14.5</junit.version>
-    <kotlin.version>2.4.21</kotlin.version>
-    <mariadb.version>3.5.11</mariadb.version>
-    <mybatis.version>3.5.19</mybatis.version>
-    <mybatis-spring.version>3.0.5</mybatis-spring.version>
-    <mysql.version>9.7.0</mysql.version>
-    <opentelemetry.version>1.68.0</opentelemetry.version>
+    <jackson2.version>2.23.1</jackson2.version>
+    <jackson3.version>3.3.1</jackson3.version>
+    <junit.version>6.1.3</junit.version>
+    <kotlin.version>2.5.0</kotlin.version>
+    <mariadb.version>4.0.0</mariadb.version>
+    <mybatis.version>3.6.0</mybatis.version>
+    <mybatis-spring.version>4.1.0</mybatis-spring.version>
+    <mysql.version>26.10.0</mysql.version>
+    <opentelemetry.version>1.69.1</opentelemetry.version>
     <postgresql.version>42.7.15</postgresql.version>
     <!-- Tests are too short for the optimizing compiler to pay. -->
     <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
@@ -80,7 +80,7 @@
         </plugin>
         <plugin>
           <artifactId>maven-source-plugin</artifactId>
-          <version>3.3.1</version>
+          <version>3.5.0</version>
           <executions>
             <execution>
               <goals><goal>jar-no-fork</goal></goals>
@@ -89,7 +89,7 @@
         </plugin>
         <plugin>
           <artifactId>maven-surefire-plugin</artifactId>
-          <version>3.5.6</version>
+          <version>3.7.0</version>
         </plugin>
       </plugins>
     </pluginManagement>

@@ -12,7 +12,7 @@
   <description>Spring's @Transactional over several databases and services.</description>
 
   <properties>
-    <spring-boot.version>4.2.0</spring-boot.version>
+    <spring-boot.version>4.2.1</spring-boot.version>
   </properties>
 
   <dependencyManagement>

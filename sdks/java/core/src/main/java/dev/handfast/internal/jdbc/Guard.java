@@ -46,7 +46,7 @@ public final class Guard {
   private volatile StaleReads staleReads;
   private volatile boolean mayHaveFailed;
   private volatile boolean mayHaveWritten;
-  // It is held while a statement runs. A monitor would pin a virtual thread before Java 24.
+  // It is held while a statement runs.
   private final ReentrantLock turn = new ReentrantLock();
   private final Set<Statement> statements = Collections.newSetFromMap(new IdentityHashMap<>());
   private volatile Statement running;
