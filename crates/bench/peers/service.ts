@@ -8,7 +8,7 @@ import { HOST, setting } from "./settings.js";
 
 const TIMEOUT_MS = 30_000;
 const port = Number(setting("SERVICE_PORT"));
-const agent = new Agent({ keepAlive: true, noDelay: true, timeout: TIMEOUT_MS });
+const agent = new Agent({ keepAlive: true, timeout: TIMEOUT_MS });
 
 /** The service refused a step. A retry would not help, so the saga is compensated. */
 export class Refusal extends Error {}

@@ -1,4 +1,4 @@
-// Copies the build to dist/commonjs as CommonJS, for Jest and for Node.js before 20.19.
+// Copies the build to dist/commonjs as CommonJS, for Jest.
 import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from "node:fs";
 
 const [from, to] = ["src", "commonjs"].map((name) => new URL(`../dist/${name}/`, import.meta.url));

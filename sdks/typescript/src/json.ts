@@ -63,7 +63,7 @@ export function parseJson(
 ): unknown {
   const plain: unknown = JSON.parse(text);
   if (readNumber === exactNumber && !MAY_ROUND.test(text)) return plain;
-  // Node.js 20 does not show a reviver the source, so each number is replaced with its index.
+  // A reviver is slow, so it runs only if a number needs it, and finds that number by its index.
   const numbers: unknown[] = [];
   const token = new RegExp(TOKEN);
   let [indexed, copied, isPlain] = ["", 0, true];

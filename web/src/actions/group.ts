@@ -70,7 +70,7 @@ export async function planGroup(
   const leftOut: GroupPlan["leftOut"] = {};
   const gidUses: GroupPlan["gidUses"] = {};
   let already = 0;
-  let looked = 0;
+  let looked: number;
   let after: string | undefined;
   let unchecked: string | undefined;
   do {
