@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       # The checks install Debian's packages, and need privileges to make network namespaces.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --shm-size=2g
     steps:
       - uses: actions/checkout@v4

@@ -15,7 +15,7 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       # The checks install Debian's packages, and need privileges to make network namespaces.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --shm-size=2g
     steps:
       - uses: actions/checkout@v4
@@ -30,7 +30,7 @@ jobs:
     needs: check
     runs-on: ubuntu-24.04
     # The packages need this image's glibc, and Handfast's image copies libraries from it.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
         with:
