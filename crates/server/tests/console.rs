@@ -39,7 +39,8 @@ fn borrowed(flags: &[(String, String)]) -> Vec<(&str, &str)> {
 fn request(line: &str, headers: Headers, body: &Json) -> Request<Body> {
     let (method, path) = line.split_once(' ').unwrap();
     let request = Request::builder().method(method).uri(path);
-    let request = headers.iter().fold(request, |all, (name, value)| all.header(*name, *value));
+    let request =
+        headers.iter().fold(request, |all, (name, value)| all.header(*name, value.as_bytes()));
     let body = if body.is_null() { Body::empty() } else { body.to_string().into() };
     request.header("content-type", "application/json").body(body).unwrap()
 }

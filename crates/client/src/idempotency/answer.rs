@@ -158,7 +158,9 @@ fn restored(stored: StoredResponse) -> Option<Response<Bytes>> {
     let mut response = Response::new(body);
     *response.status_mut() = StatusCode::from_u16(stored.status).ok()?;
     for (name, value) in stored.headers {
-        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+        // As bytes, because `http` refuses a text that is not ASCII.
+        let value = HeaderValue::try_from(value.into_bytes());
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), value) {
             response.headers_mut().insert(name, value);
         }
     }
@@ -179,7 +181,7 @@ pub fn accepted(address: &str) -> Response<Bytes> {
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
-    if let Ok(address) = HeaderValue::try_from(address) {
+    if let Ok(address) = HeaderValue::from_bytes(address.as_bytes()) {
         headers.insert(header::LOCATION, address);
     }
     response

@@ -174,7 +174,7 @@ impl Refusal {
         };
         let mut response = as_response(&problem);
         let link = format!("<{docs}>; rel=\"describedby\"; type=\"text/html\"");
-        if let Ok(link) = HeaderValue::try_from(link)
+        if let Ok(link) = HeaderValue::try_from(link.into_bytes())
             && !docs.is_empty()
         {
             response.headers_mut().insert(LINK, link);

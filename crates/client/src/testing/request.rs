@@ -112,7 +112,7 @@ fn texts(headers: &BTreeMap<String, String>) -> impl Iterator<Item = (&str, &str
 fn sendable<'h>(texts: impl Iterator<Item = (&'h str, &'h str)>) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for (name, value) in texts {
-        match (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+        match (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes())) {
             (Ok(name), Ok(value)) => headers.insert(name, value),
             _ => return Err(format!("the header `{name}` cannot be sent")),
         };

@@ -198,3 +198,15 @@ async fn a_redirect_frees_the_key_only_if_it_spells_the_same_address_in_another_
         assert_eq!(post(&app, "k", "").await.is_replay(), is_stored, "{location}");
     }
 }
+
+#[tokio::test]
+async fn a_replay_has_a_header_that_is_not_ascii() {
+    const NAME: &[u8] = "Müller".as_bytes();
+    let app = app(Memory::new(), Rule::default(), async |_| {
+        [("x-customer", HeaderValue::from_bytes(NAME).unwrap())]
+    });
+    post(&app, "k", "").await;
+    let replay = post(&app, "k", "").await;
+    assert!(replay.is_replay());
+    assert_eq!(replay.headers["x-customer"].as_bytes(), NAME);
+}

@@ -210,7 +210,7 @@ fn header_map(headers: &[(String, Hidden)]) -> Result<HeaderMap, String> {
     for (at, (name, value)) in headers.iter().enumerate() {
         let wrong =
             || format!("header {} contains characters that are not allowed in a header", at + 1);
-        let mut value = HeaderValue::from_str(value.expose()).map_err(|_| wrong())?;
+        let mut value = HeaderValue::from_bytes(value.expose().as_bytes()).map_err(|_| wrong())?;
         value.set_sensitive(true);
         let name = HeaderName::try_from(name).map_err(|_| wrong())?;
         map.try_append(name, value).map_err(|_| "too many headers".to_owned())?;

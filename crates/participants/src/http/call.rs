@@ -312,7 +312,7 @@ async fn read(mut body: Incoming, bytes_max: usize) -> Result<(Bytes, bool), Cal
 }
 
 fn bearer(token: &str) -> Result<HeaderValue, String> {
-    let value = HeaderValue::try_from(format!("Bearer {token}"));
+    let value = HeaderValue::try_from(format!("Bearer {token}").into_bytes());
     let mut value = value
         .map_err(|_| "the token contains characters that are not allowed in a header".to_owned())?;
     value.set_sensitive(true);

@@ -258,7 +258,7 @@ fn fields_in(body: &str) -> BTreeMap<String, String> {
 }
 
 fn authorization(scheme: &str, credentials: &str) -> Result<HeaderValue, String> {
-    let mut value = HeaderValue::try_from(format!("{scheme} {credentials}"))
+    let mut value = HeaderValue::try_from(format!("{scheme} {credentials}").into_bytes())
         .map_err(|_| "the token contains characters that are not allowed in a header")?;
     value.set_sensitive(true);
     Ok(value)

@@ -273,7 +273,8 @@ fn value(text: String) -> Result<HeaderValue, String> {
     if text.len() > HEADER_BYTES_MAX {
         return Err(format!("it is longer than {HEADER_BYTES_MAX} bytes"));
     }
-    let mut value = HeaderValue::try_from(text).map_err(|_| {
+    // As bytes, because `http` refuses a text that is not ASCII.
+    let mut value = HeaderValue::try_from(text.into_bytes()).map_err(|_| {
         "it contains a character that is not visible ASCII, such as a line break".to_owned()
     })?;
     value.set_sensitive(true);
@@ -291,5 +292,11 @@ mod tests {
         assert_eq!(check_path(&encoded(6)), Ok(()));
         assert!(check_path(&encoded(8)).is_err());
         assert!(check_path(&encoded(4_000)).is_err());
+    }
+
+    #[test]
+    fn a_header_is_sent_as_utf8_but_never_with_a_line_break() {
+        assert_eq!(value("Müller".into()).unwrap().as_bytes(), "Müller".as_bytes());
+        assert!(value("a\r\nb: c".into()).is_err());
     }
 }

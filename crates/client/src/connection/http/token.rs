@@ -55,7 +55,7 @@ fn read(file: &Path) -> Result<HeaderValue, Error> {
 }
 
 pub(crate) fn bearer(token: &str) -> Result<HeaderValue, Error> {
-    let mut value = HeaderValue::try_from(format!("Bearer {}", token.trim()))
+    let mut value = HeaderValue::try_from(format!("Bearer {}", token.trim()).into_bytes())
         .map_err(|_| Error::Setup("the token holds characters that HTTP does not allow".into()))?;
     value.set_sensitive(true);
     Ok(value)

@@ -102,7 +102,8 @@ impl HttpResponse {
 
     fn header_map(&self) -> Result<HeaderMap, String> {
         let header = |(name, value): (&String, &String)| {
-            let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
+            let value = HeaderValue::from_bytes(value.as_bytes()).ok();
+            let header = HeaderName::try_from(name).ok().zip(value);
             header.ok_or_else(|| format!("the header {name:?} cannot be sent"))
         };
         self.headers.iter().map(header).collect()
