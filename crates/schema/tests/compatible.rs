@@ -109,7 +109,7 @@ fn a_refusal_says_what_to_change() {
 
 #[test]
 fn what_is_not_proved_is_refused() {
-    let old = of_field(json!({ "type": "string", "pattern": "^([a-z]{2})+$" }));
+    let old = of_field(json!({ "type": "string", "pattern": "^(?=[a-z]{2})[a-z]+$" }));
     let pattern = json!({ "type": "string", "pattern": "^[a-z]{2,}$" });
     let why = told(old.clone(), of_field(pattern.clone()), json!([]));
     assert!(
