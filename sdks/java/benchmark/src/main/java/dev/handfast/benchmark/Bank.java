@@ -43,13 +43,14 @@ final class Bank implements AutoCloseable {
 
   private String jdbcUrl(String database) {
     String login = server.getRawUserInfo().replaceFirst(":", "&password=");
-    return "jdbc:%s://%s:%d%s?user=%s"
+    return "jdbc:%s://%s:%d%s?user=%s%s"
         .formatted(
             isPostgres() ? "postgresql" : "mariadb",
             server.getHost(),
             server.getPort(),
             database,
-            login);
+            login,
+            isPostgres() ? "" : "&sslMode=disable");
   }
 
   private JdbcTemplate at(String database) {

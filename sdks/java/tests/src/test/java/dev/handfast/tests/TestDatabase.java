@@ -94,7 +94,7 @@ public final class TestDatabase {
             switch (driver) {
               case "postgresql" -> "sslmode=disable";
               case "mysql" -> "sslMode=DISABLED&allowPublicKeyRetrieval=true";
-              default -> "allowPublicKeyRetrieval=true";
+              default -> "sslMode=disable&allowPublicKeyRetrieval=true";
             });
   }
 

@@ -25,7 +25,7 @@ final class Pools {
     String[] login = parts.getUserInfo().split(":", 2);
     boolean isMysql = parts.getScheme().equals("mysql");
     HikariDataSource pool = new HikariDataSource();
-    String options = isMysql ? "allowPublicKeyRetrieval=true" : "sslmode=disable";
+    String options = isMysql ? "sslMode=disable&allowPublicKeyRetrieval=true" : "sslmode=disable";
     pool.setJdbcUrl(
         "jdbc:%s://%s:%d%s?%s"
             .formatted(

@@ -30,8 +30,9 @@ public final class TestDatabase implements AutoCloseable {
 
   private String url(String driver, String path) {
     String login = server.getRawUserInfo().replaceFirst(":", "&password=");
-    return "jdbc:%s://%s:%d%s?user=%s"
-        .formatted(driver, server.getHost(), server.getPort(), path, login);
+    String options = driver.equals("mariadb") ? "&sslMode=disable" : "";
+    return "jdbc:%s://%s:%d%s?user=%s%s"
+        .formatted(driver, server.getHost(), server.getPort(), path, login, options);
   }
 
   public String jdbcUrl() {
