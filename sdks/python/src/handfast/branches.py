@@ -14,6 +14,7 @@ from ._link.node_calls import present
 from .template import Template, literal
 
 R = TypeVar("R")
+F = TypeVar("F", bound=Callable[..., Any])
 
 _DURATIONS_IN = {
     "poll": durations.OF_POLL,
@@ -40,7 +41,7 @@ class PollOptions(_PollOptions, total=False):
     within: Time
 
 
-def _reports_failure[F: Callable[..., Any]](method: F) -> F:
+def _reports_failure(method: F) -> F:  # noqa: UP047 (`F` is a released name)
     """A block must also learn of an addition that fails before it is sent."""
 
     @functools.wraps(method)
