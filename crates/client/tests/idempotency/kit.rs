@@ -106,7 +106,7 @@ pub fn request(line: &str, headers: &[&str], body: impl Into<Body>) -> Request {
     let mut request = Request::builder().method(method).uri(path);
     for header in headers {
         let (name, value) = header.split_once(": ").unwrap();
-        request = request.header(name, value);
+        request = request.header(name, value.as_bytes());
     }
     request.body(body.into()).unwrap()
 }

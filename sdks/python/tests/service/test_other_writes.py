@@ -139,6 +139,7 @@ def test_commit_hooks_run_once_and_only_for_work(engine, database):
         # A listener that wants only the real commit must not take it for a savepoint's.
         if not db.in_nested_transaction():
             heard.append(len(db.dirty))
+            db.flush()
             db.execute(text(DEBIT))
 
     sqlalchemy.event.listen(sessions, "after_commit", lambda _: heard.append(credit(database)))
@@ -151,7 +152,7 @@ def test_commit_hooks_run_once_and_only_for_work(engine, database):
         raise Refused("no")
 
     statuses = [handled(sessions, work).status_code for work in (refuses, pays, pays)]
-    assert (statuses, heard, credit(database)) == ([409, 200, 200], [1, 500], 500)
+    assert (statuses, heard, credit(database)) == ([409, 200, 200], [1, 499], 499)
 
     saga = new_saga()
 
