@@ -102,7 +102,8 @@
     <dependency>
       <groupId>org.mybatis</groupId>
       <artifactId>mybatis-spring</artifactId>
-      <version>${mybatis-spring.version}</version>
+      <!-- The newest for Spring 6. -->
+      <version>3.0.6</version>
       <scope>test</scope>
     </dependency>
     <dependency>

@@ -414,6 +414,14 @@ public final class HandfastAutoConfiguration {
       return () -> MyBatisCaches.addTo(caches, beans);
     }
 
+    @Bean
+    @ConditionalOnClass(name = "org.mybatis.spring.SqlSessionTemplate")
+    @ConditionalOnOwnManager
+    static SmartInitializingSingleton handfastMyBatisTransactions(
+        HandfastTransactionManager manager, ListableBeanFactory beans) {
+      return () -> MyBatisTransactions.install(manager, beans);
+    }
+
     /** A request without a ticket may be asynchronous here. */
     @Bean
     @ConditionalOnOwnManager
