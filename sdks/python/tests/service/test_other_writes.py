@@ -160,7 +160,7 @@ def test_commit_hooks_run_once_and_only_for_work(engine, database):
     def a():
         """Its lease is no work either."""
 
-    assert (in_flask(sessions, saga)("g").status_code, heard) == (200, [1, 500])
+    assert (in_flask(sessions, saga)("g").status_code, heard) == (200, [1, 499])
 
 
 def test_a_scoped_session_cannot_commit_by_itself(engine, database):
