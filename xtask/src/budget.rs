@@ -10,13 +10,13 @@ use std::{
 use crate::{Result, process::output, repo};
 
 /// Crates of the program with all features, ours included.
-const CRATES_MAX: u64 = 413;
+const CRATES_MAX: u64 = 412;
 /// Crates that `cargo demo` builds.
-const DEMO_CRATES_MAX: u64 = 326;
+const DEMO_CRATES_MAX: u64 = 324;
 /// Code and constants of the program that the tests build, in MB.
 const TESTED_CODE_MAX: u64 = 160;
 /// The file that `cargo install` makes with all features, in MB.
-const INSTALLED_MAX: u64 = 84;
+const INSTALLED_MAX: u64 = 82;
 
 /// Each system has other crates, so they are counted for one.
 const COUNTED_TARGET: &str = "x86_64-unknown-linux-gnu";
