@@ -73,6 +73,7 @@ fn libraries(content: &Content) -> Result<String> {
     let source = content.tree("deb-source")?;
     source.write("debian/control", "Source: handfast\n\nPackage: handfast\nArchitecture: any\n")?;
     let mut find = tool("dpkg-shlibdeps");
+    find.arg(format!("-l{}", content.program.processor.debian_libraries()));
     let said = output(find.current_dir(&source.root).arg("-O").arg(&content.program.file))?;
     let found = said.trim().strip_prefix("shlibs:Depends=");
     Ok(found.map(|packages| format!("{packages}, ")).unwrap_or_default())

@@ -62,8 +62,9 @@ pub fn make(content: &Content) -> Result<PathBuf> {
 /// The lower layer.
 fn system(content: &Content) -> Result<PathBuf> {
     let mut files = BTreeSet::from(PROGRAMS.map(String::from));
+    let directory = content.program.processor.debian_libraries();
     for program in PROGRAMS.iter().map(Path::new).chain([&*content.program.file]) {
-        let libraries = output(tool("ldd").arg(program))?;
+        let libraries = output(tool("ldd").env("LD_LIBRARY_PATH", &directory).arg(program))?;
         let paths = libraries.split_whitespace().filter(|word| word.starts_with('/'));
         files.extend(paths.map(String::from));
     }

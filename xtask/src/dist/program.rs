@@ -19,6 +19,13 @@ pub struct Processor {
     pub npm: &'static str,
 }
 
+impl Processor {
+    /// The directory of Debian's own libraries. This machine may prefer those of another compiler.
+    pub fn debian_libraries(&self) -> String {
+        format!("/lib/{}-linux-gnu", self.linux)
+    }
+}
+
 /// The program that is packaged.
 pub struct Program {
     /// A copy without symbols.
