@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
+from typing import Any, Literal, TypeVar, Unpack, cast
 
 from . import outcome, wire
 from ._blocks.called_service import Called
@@ -42,9 +42,6 @@ from .saga import Duration, Saga
 from .transaction import Outbox, Transaction
 from .with_commit import WithCommit
 from .worker import Options, Worker
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 __all__ = ["AsyncHandfast", "Handfast"]
 

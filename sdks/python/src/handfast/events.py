@@ -6,7 +6,7 @@ import dataclasses
 import uuid
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Literal, TypedDict
+from typing import Any, Literal, TypedDict, Unpack
 
 from . import json
 from ._call import Fence
@@ -17,9 +17,6 @@ from ._link.lease_renewal import may_pass
 from ._link.node_calls import Call, Link, escape, millis, present
 from .errors import BadRequest, HandfastError, NotFound, Unknown
 from .wire import AppendedEvents, EventPage, StreamPage
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 __all__ = ["Appended", "AsyncEvents", "Event", "Events", "Expect", "Filter", "NewEvent"]
 

@@ -10,7 +10,7 @@ import uuid
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Literal, Protocol, TypedDict
+from typing import Literal, Protocol, TypedDict, Unpack
 
 from . import wire
 from ._db import django_connections
@@ -22,9 +22,6 @@ from ._link.lease_renewal import Renewal, may_pass
 from ._link.node_calls import Link, escape, millis, present
 from .errors import HandfastError, ProblemError, Unknown
 from .events import Event
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 __all__ = ["AsyncGroup", "Group", "Settings", "Stop", "WorkerOptions"]
 

@@ -13,7 +13,7 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Unpack
 
 from . import barrier, json, outcome
 from ._call import Call, checked_name
@@ -28,8 +28,6 @@ from .groups import _StoppedWaiting
 from .template import Template
 
 if TYPE_CHECKING:
-    from typing import Unpack
-
     from .client import AsyncHandfast, Handfast
     from .groups import Settings, Stop, WorkerOptions
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Unpack
 
 from ._db.connection import Db, blocking, handled, is_async_source
 from ._events.read_model_versions import Mismatch, Replaced, Row, Versions
@@ -16,8 +16,6 @@ from .errors import BadRequest, Forbidden, NotFound, Unreachable
 from .events import PAGE, Event, Filter, checked, last_position, read_page
 
 if TYPE_CHECKING:
-    from typing import Unpack
-
     from .client import AsyncHandfast, Handfast
     from .groups import Stop
 

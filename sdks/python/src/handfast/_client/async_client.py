@@ -6,7 +6,7 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
+from typing import Any, Literal, TypeVar, Unpack, cast
 
 from .. import outcome, wire
 from .._blocks.called_service import Called
@@ -41,9 +41,6 @@ from ..with_commit import AsyncWithCommit
 from ..worker import AsyncWorker, Options
 from . import waiting_runs
 from .run_list import RunList
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 T = TypeVar("T")
 

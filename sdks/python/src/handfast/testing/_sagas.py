@@ -12,7 +12,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import TYPE_CHECKING, Any
+from typing import Any, Unpack
 
 from .. import wire
 from .._call import Call
@@ -26,9 +26,6 @@ from ..errors import BadRequest, NotFound
 from ..saga import Saga, Step
 from ..worker import Options
 from ._node import Node
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 _ENDED = ("committed", "aborted", "mixed")
 # How long a run may take to come from an outbox table.
