@@ -16,6 +16,7 @@ use tokio_postgres::Row;
 use super::StoreLog;
 use crate::{
     args::{Arg, arg, placeholders},
+    schema::LogLayout,
     writer::Reached,
 };
 
@@ -114,7 +115,12 @@ impl StoreLog {
         }
         let names: Vec<_> = unread.iter().map(|name| name.as_bytes()).collect();
         let asked = placeholders(args.len() + 1, 2);
-        let existing = format!(", ARRAY(SELECT place FROM {{s}}.pages({asked}, 0, 0))");
+        let existing = match self.layout() {
+            LogLayout::Generations => format!(", {{s}}.existing({asked})"),
+            LogLayout::Plain | LogLayout::Labels => {
+                format!(", ARRAY(SELECT place FROM {{s}}.pages({asked}, 0, 0))")
+            }
+        };
         let args = [args, &[arg(&kind), arg(&names)]].concat();
         let row = self.writer.send(reached, call, &args, &existing)?;
         self.note_pulse();

@@ -32,6 +32,9 @@ END $$;
 -- its last. The next three have one for each row of records: its change, from 1, and how many records
 -- of that change follow it. Of a change with a snapshot, only the snapshot is sent. `positions` has
 -- those of all records, in rising order. `unchecked` has the names that may be in `finished`.
+--
+-- For a usual batch, starting the statements takes about as long as running them. So they have few
+-- plan nodes, and read the arrays by subscript, since `unnest` in `FROM` stores each array again.
 CREATE OR REPLACE FUNCTION {s}.write_changes(
     _kind smallint, _at_ms bigint, snapshots bytea[],
     names bytea[], slots integer[], states bytea[], labels bytea[], marks bytea[],
@@ -45,13 +48,20 @@ SET jit = off AS $$
 DECLARE
     -- A larger stream stays in `stream`: to write it again would cost more than its index entries.
     bundle_bytes_max CONSTANT integer := 16384;
-    bundle_rows_max CONSTANT integer := 256;
+    bundle_records_max CONSTANT integer := 256;
     has_generations boolean := {s}.generations(_kind) <> '{}';
     generations smallint[];
     reopened tid[];
+    -- For each change that finishes its stream, the end of the bundle.
+    bundle_ends bytea[];
+    -- The changes whose streams have moved to `finished`: as a list, and as a flag for each change.
     finished_changes integer[];
+    is_finished boolean[];
+    has_labels boolean;
+    addresses tid[];
     ids bigint[];
     versions bigint[];
+    _change integer;
     _name bytea;
     cut record;
 BEGIN
@@ -72,71 +82,77 @@ BEGIN
         DELETE FROM {s}.record WHERE stream = cut.id AND version >= cut.first_version;
     END LOOP;
     IF has_generations AND false = ANY (opens) THEN
+        bundle_ends := array_fill(''::bytea, ARRAY[cardinality(names)]);
+        FOR nth IN 1 .. cardinality(bodies) LOOP
+            _change := changes[nth];
+            CONTINUE WHEN opens[_change] OR keeps[_change]
+                OR length(bundle_ends[_change]) > bundle_bytes_max;
+            bundle_ends[_change] := bundle_ends[_change]
+                || {s}.bundled(positions[ends[_change] - followers[nth]], _at_ms, bodies[nth]);
+        END LOOP;
         WITH finishing AS MATERIALIZED (
-            SELECT change, was.id, was.ctid AS address, was.first_position, was.first_version,
-                CASE WHEN was.id IS NULL THEN marks[change] ELSE was.mark END AS mark,
-                positions[ends[change]] AS last_position,
-                coalesce(was.last_version, 0) + counts[change] AS last_version,
-                coalesce(earlier.bundle, '') || added.bundle AS bundle
-            FROM (
-                SELECT change, string_agg(
-                    {s}.bundled(positions[ends[change] - following], _at_ms, body),
-                    '' ORDER BY following DESC
-                ) AS bundle
-                FROM unnest(changes, followers, bodies) AS sent (change, following, body)
-                WHERE NOT opens[change] AND NOT keeps[change] GROUP BY change
-            ) AS added
-            LEFT JOIN LATERAL (
-                SELECT ctid, * FROM {s}.stream WHERE kind = _kind AND name = names[change] LIMIT 1
-            ) AS was ON true
-            CROSS JOIN LATERAL (
-                SELECT count(*) AS row_count, coalesce(sum(length(body)), 0) AS bytes,
-                    string_agg({s}.bundled(position, at_ms, body), '' ORDER BY version)
-                        FILTER (WHERE length(body) <= bundle_bytes_max) AS bundle
-                FROM (
-                    SELECT * FROM {s}.record WHERE stream = was.id LIMIT bundle_rows_max
-                ) AS first_rows
-            ) AS earlier
-            WHERE earlier.row_count < bundle_rows_max
-                AND earlier.bytes + length(added.bundle) <= bundle_bytes_max
+            SELECT * FROM (
+                SELECT change, was.id, was.ctid AS address, was.first_position, was.first_version,
+                    CASE WHEN was.id IS NULL THEN marks[change] ELSE was.mark END AS mark,
+                    coalesce(was.last_version, 0) + counts[change] AS last_version,
+                    coalesce((
+                        SELECT string_agg({s}.bundled(position, at_ms, body), '') FROM (
+                            -- A body that is cut off here makes the bundle too large to be stored.
+                            SELECT position, at_ms, substring(body FOR bundle_bytes_max + 1) AS body
+                            FROM {s}.record WHERE stream = was.id ORDER BY version
+                        ) AS earlier
+                    ), '') || bundle_ends[change] AS bundle
+                FROM unnest(array_positions(opens, false)) AS change
+                LEFT JOIN LATERAL (
+                    SELECT ctid, * FROM {s}.stream WHERE kind = _kind AND name = names[change]
+                    OFFSET 0
+                ) AS was ON true
+                WHERE NOT keeps[change] AND (
+                    cuts[change] OR was.id IS NULL
+                    OR was.last_version - was.first_version < bundle_records_max
+                )
+                OFFSET 0
+            ) AS closing WHERE length(bundle) <= bundle_bytes_max
         ), added_rows AS (
             INSERT INTO {s}.finished (
                 generation, kind, name, slot, state, label, mark, changed_at_ms, bundle,
                 last_position, last_version, first_position, first_version
             )
             SELECT _generation, _kind, names[change], slots[change], states[change], labels[change],
-                mark, _at_ms, bundle, last_position, last_version,
-                CASE WHEN cuts[change] THEN last_position
+                mark, _at_ms, bundle, positions[ends[change]], last_version,
+                CASE WHEN cuts[change] THEN positions[ends[change]]
                     ELSE coalesce(first_position, positions[ends[change] - counts[change] + 1]) END,
                 CASE WHEN cuts[change] THEN last_version ELSE coalesce(first_version, 1) END
             FROM finishing
-        ), added_labels AS (
-            INSERT INTO {s}.finished_label (generation, word, position)
-            SELECT _generation, word, last_position
-            FROM finishing, {s}.label_words(labels[change]) AS word WHERE _kind = 1
-        ), streams_gone AS (
-            DELETE FROM {s}.stream WHERE ctid = ANY (ARRAY(SELECT address FROM finishing))
-        ), records_gone AS (
-            DELETE FROM {s}.record WHERE stream = ANY (ARRAY(SELECT id FROM finishing))
         )
-        SELECT array_agg(change) INTO finished_changes FROM finishing;
+        SELECT array_agg(change), array_agg(address), array_agg(id),
+            bool_or(position('!#'::bytea IN labels[change]) > 0)
+            INTO finished_changes, addresses, ids, has_labels FROM finishing;
+        DELETE FROM {s}.stream WHERE ctid = ANY (addresses);
+        DELETE FROM {s}.record WHERE stream = ANY (ids);
+        IF _kind = 1 AND has_labels THEN
+            INSERT INTO {s}.finished_label (generation, word, position)
+                SELECT _generation, {s}.label_words(labels[change]), positions[ends[change]]
+                FROM unnest(finished_changes) AS change;
+        END IF;
         IF cardinality(finished_changes) = cardinality(names) THEN
             RETURN;
         END IF;
+        FOREACH _change IN ARRAY coalesce(finished_changes, '{}') LOOP
+            is_finished[_change] := true;
+        END LOOP;
     END IF;
     WITH written AS (
         INSERT INTO {s}.stream AS was (
             kind, name, slot, state, label, mark, is_open, is_kept, changed_at_ms,
             last_position, last_version, first_position, first_version
         )
-        SELECT _kind, c.name, c.slot, c.state, c.label, c.mark, c.is_open, c.is_kept, _at_ms,
-            positions[c.last], c.count,
-            positions[CASE WHEN c.is_cut THEN c.last ELSE c.last - c.count + 1 END],
-            CASE WHEN c.is_cut THEN c.count ELSE 1 END
-        FROM unnest(names, slots, states, labels, marks, opens, keeps, cuts, counts, ends)
-            WITH ORDINALITY
-            AS c (name, slot, state, label, mark, is_open, is_kept, is_cut, count, last, change)
-        WHERE c.change::integer NOT IN (SELECT unnest(finished_changes))
+        SELECT _kind, names[change], slots[change], states[change], labels[change], marks[change],
+            opens[change], keeps[change], _at_ms, positions[ends[change]], counts[change],
+            positions[ends[change] - CASE WHEN cuts[change] THEN 0 ELSE counts[change] - 1 END],
+            CASE WHEN cuts[change] THEN counts[change] ELSE 1 END
+        FROM generate_series(1, cardinality(names)) AS change
+        WHERE is_finished[change] IS NOT true
         ON CONFLICT (kind, name) DO UPDATE SET
             state = excluded.state, label = excluded.label, is_open = excluded.is_open,
             is_kept = excluded.is_kept, changed_at_ms = excluded.changed_at_ms,
@@ -157,7 +173,8 @@ BEGIN
     INSERT INTO {s}.record (stream, version, position, at_ms, body)
         SELECT ids[change], versions[change] - following, positions[ends[change] - following],
             _at_ms, body
-        FROM unnest(changes, followers, bodies) AS sent (change, following, body)
+        FROM (SELECT unnest(changes), unnest(followers), unnest(bodies))
+            AS sent (change, following, body)
         WHERE ids[change] IS NOT NULL;
 END $$;
 

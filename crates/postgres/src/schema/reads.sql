@@ -35,6 +35,33 @@ BEGIN
         ) AS r ON true;
 END $$;
 
+-- The places, from 1, of the names whose streams exist. New names that rise with time, as the SDKs'
+-- own do, need only one search: no stream lies between the lowest and the highest of them.
+CREATE OR REPLACE FUNCTION {s}.existing(_kind smallint, names bytea[]) RETURNS bigint[]
+LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan
+SET jit = off AS $$
+DECLARE
+    lowest bytea;
+    highest bytea;
+    _name bytea;
+BEGIN
+    FOREACH _name IN ARRAY names LOOP
+        lowest := least(lowest, _name);
+        highest := greatest(highest, _name);
+    END LOOP;
+    -- `finished` comes first and ends the search for random names at once. In `stream`, that search
+    -- would walk over the rows that have moved, as long as an old snapshot keeps them.
+    PERFORM FROM {s}.finished WHERE generation = ANY ({s}.generations(_kind))
+            AND kind = _kind AND name BETWEEN lowest AND highest
+        UNION ALL SELECT FROM {s}.stream WHERE kind = _kind AND name BETWEEN lowest AND highest
+        LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN '{}';
+    END IF;
+    RETURN ARRAY(SELECT place FROM {s}.pages(_kind, names, 0, 0));
+END $$;
+
 -- The first rows after a position, of every stream that has changed since, so it is quick only near
 -- the end. The caller sorts the records, because those of a bundle lie between other rows'.
 CREATE OR REPLACE FUNCTION {s}.tail(_kind smallint, after bigint, most bigint)

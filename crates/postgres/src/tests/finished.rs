@@ -114,10 +114,62 @@ fn streams_that_finish_and_reopen_in_any_generation_read_as_in_memory() {
 }
 
 #[test]
+fn an_append_finds_exactly_the_absent_ones_of_any_announced_names() {
+    const ANNOUNCED: [&str; 5] = ["a", "finished", "missing", "open", "z"];
+    let bed = Bed::new();
+    let stored = [Change { open: false, ..change("finished") }, change("open")];
+    open(&bed.take()).append(&batch(stored), 1).unwrap();
+    for choice in 1..1 << ANNOUNCED.len() {
+        let chosen = ANNOUNCED.into_iter().enumerate().filter(|(bit, _)| choice >> bit & 1 == 1);
+        let names: Vec<_> = chosen.map(|(_, name)| name).collect();
+        let mut log = open(&bed.take());
+        log.read_ahead(names.iter().map(|&name| name.into()).collect());
+        log.confirm().unwrap();
+        for name in &names {
+            let exists = ["finished", "open"].contains(name);
+            assert_eq!(log.needs_round_trip(name), exists, "{name} of {names:?}");
+        }
+    }
+}
+
+#[test]
+fn only_small_streams_move_and_all_keep_their_records() {
+    let bed = Bed::new();
+    let mut log = open(&bed.take());
+    let mut below = numbers(2);
+    let mut text = |size| (0..size).map(|_| char::from(b'#' + below(90) as u8)).collect::<String>();
+    let short = |count| (0..count).map(|number: usize| number.to_string()).collect::<Vec<_>>();
+    // The name, the records of an earlier change and of the last one, and whether the stream moves.
+    let cases = [
+        ("256 earlier records", short(256), short(20), true),
+        ("257 earlier records", short(257), short(1), false),
+        ("nearly too large", vec![text(8_000)], vec![text(8_000)], true),
+        ("too large together", vec![text(9_000)], vec![text(9_000)], false),
+        ("a large earlier record", vec![text(40_000)], short(1), false),
+        ("large last records", short(1), vec![text(20_000), text(20_000)], false),
+    ];
+    let opening = cases.iter().map(|case| Change { records: case.1.clone(), ..change(case.0) });
+    log.append(&batch(opening), 1).unwrap();
+    let finishing =
+        cases.iter().map(|case| Change { records: case.2.clone(), open: false, ..change(case.0) });
+    log.append(&batch(finishing), 2).unwrap();
+    for (name, earlier, last, moves) in cases {
+        let read: Vec<_> = log.read(name).unwrap().into_iter().map(|entry| entry.body).collect();
+        assert!(read == [earlier, last].concat(), "{name}");
+        let moved = format!("SELECT count(*) FROM {{s}}.finished WHERE name = '{name}'");
+        assert_eq!(count(&bed.0, &moved), i64::from(moves), "{name}");
+    }
+    let snapshot = Change { snapshot: true, open: false, ..change("257 earlier records") };
+    log.append(&batch([snapshot]), 3).unwrap();
+    assert_eq!(count(&bed.0, "SELECT count(*) FROM {s}.finished"), 3, "the snapshot is small");
+}
+
+#[test]
 fn plans_that_were_made_for_empty_tables_read_little_of_full_ones() {
-    const CALLS: [&str; 13] = [
+    const CALLS: [&str; 14] = [
         "pages(1::smallint, '{n1, n2, n3, n4, new}', 0, 9)",
         "pages(1::smallint, '{n77, new}', 0, 9)",
+        "existing(1::smallint, '{n1, n2, n999, new}')",
         "marked(1::smallint, '!n77')",
         "tail(1::smallint, 2999, 9)",
         "list(1::smallint, 2000, 9, 999, false, '{}', ' ', ' ', '')",
