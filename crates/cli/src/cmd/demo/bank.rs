@@ -1,6 +1,9 @@
 //! A bank: accounts, and a ledger entry for every transfer, written in the same branch.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, Instant},
+};
 
 use handfast_client::{Shard, ShardValue, Transaction, wire::KeyOp};
 use tokio::sync::Mutex;
@@ -11,6 +14,10 @@ use super::{
     plan::{ACCOUNTS, BALANCE},
     postgres,
 };
+
+/// How long the sessions of killed nodes may keep a bank from being removed.
+const REMOVE_WITHIN: Duration = Duration::from_secs(30);
+const BETWEEN_REMOVALS: Duration = Duration::from_millis(20);
 
 /// One of the two banks.
 pub enum Bank {
@@ -32,6 +39,14 @@ pub struct Database {
     pub watcher: Mutex<Option<Client>>,
 }
 
+#[cfg(test)]
+impl Database {
+    pub fn for_test(url: String) -> Self {
+        let own = handfast_example_kit::fresh_name().replace('-', "_");
+        Self { name: "a".into(), url, branches: format!("{own}_"), own, watcher: Mutex::default() }
+    }
+}
+
 /// The contents of a bank.
 #[derive(Default)]
 pub struct Books {
@@ -48,6 +63,23 @@ pub fn is_database(url: &str) -> bool {
 /// Whether this is the address of a PostgreSQL.
 pub fn is_postgres(url: &str) -> bool {
     matches!(url.split("://").next(), Some("postgres" | "postgresql"))
+}
+
+/// Repeats a removal while it fails because of the sessions of killed nodes. A session still runs
+/// what it has received, so it may prepare a branch after the others were rolled back.
+pub async fn repeat_removal<E>(
+    mut remove: impl AsyncFnMut() -> Result<(), E>,
+    is_blocked: fn(&E) -> bool,
+) -> Result<(), E> {
+    let end = Instant::now() + REMOVE_WITHIN;
+    loop {
+        match remove().await {
+            Err(error) if is_blocked(&error) && Instant::now() < end => {
+                tokio::time::sleep(BETWEEN_REMOVALS).await;
+            }
+            result => return result,
+        }
+    }
 }
 
 impl Bank {

@@ -3,15 +3,19 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use handfast_client::{Transaction, params};
-use mysql_async::{Conn, Opts, Row, prelude::Queryable as _};
+use mysql_async::{Conn, Error, Opts, Row, prelude::Queryable as _};
 
 use super::{
-    bank::{Books, Database},
+    bank::{Books, Database, repeat_removal},
     plan::{ACCOUNTS, BALANCE},
 };
 
 const LOOKS: usize = 100;
 const BETWEEN_LOOKS: Duration = Duration::from_millis(5);
+const LOCK_WAIT_TIMEOUT: u16 = 1205;
+const DEADLOCK: u16 = 1213;
+/// The branch has ended, or its session has not yet.
+const UNKNOWN_BRANCH: u16 = 1397;
 
 /// The node's marker table.
 pub fn marker_table(bank: &Database) -> String {
@@ -60,7 +64,7 @@ pub async fn books(bank: &Database) -> Result<Books, String> {
 }
 
 pub async fn in_doubt(bank: &Database) -> Result<BTreeSet<String>, String> {
-    prepared(bank, &mut connect(bank).await?).await
+    prepared(bank, &mut connect(bank).await?).await.map_err(said)
 }
 
 pub async fn kill_sessions(bank: &Database) -> Result<usize, String> {
@@ -90,17 +94,27 @@ pub async fn kill_sessions(bank: &Database) -> Result<usize, String> {
 pub async fn remove(bank: &Database) -> Result<(), String> {
     let own = &bank.own;
     let mut conn = connect(bank).await?;
-    // A branch is left only if the demo was interrupted or has failed. It would block DROP.
-    for gid in prepared(bank, &mut conn).await? {
-        conn.query_drop(format!("XA ROLLBACK '{gid}'")).await.map_err(said)?;
-    }
-    conn.query_drop("SET lock_wait_timeout = 5").await.map_err(said)?;
+    conn.query_drop("SET lock_wait_timeout = 1, innodb_lock_wait_timeout = 1")
+        .await
+        .map_err(said)?;
     let tables = format!("{own}_account, {own}_transfer, {}", marker_table(bank));
-    conn.query_drop(format!("DROP TABLE IF EXISTS {tables}")).await.map_err(said)
+    let remove = async || {
+        // A branch is left only if the demo was interrupted or has failed. It would block DROP.
+        for gid in prepared(bank, &mut conn).await? {
+            conn.query_drop(format!("XA ROLLBACK '{gid}'")).await?;
+        }
+        conn.query_drop(format!("DROP TABLE IF EXISTS {tables}")).await
+    };
+    repeat_removal(remove, is_blocked).await.map_err(said)
 }
 
-async fn prepared(bank: &Database, conn: &mut Conn) -> Result<BTreeSet<String>, String> {
-    let rows: Vec<Row> = conn.query("XA RECOVER").await.map_err(said)?;
+fn is_blocked(error: &Error) -> bool {
+    let codes = [LOCK_WAIT_TIMEOUT, DEADLOCK, UNKNOWN_BRANCH];
+    matches!(error, Error::Server(server) if codes.contains(&server.code))
+}
+
+async fn prepared(bank: &Database, conn: &mut Conn) -> Result<BTreeSet<String>, Error> {
+    let rows: Vec<Row> = conn.query("XA RECOVER").await?;
     let gtrid = |row: Row| {
         let length: usize = row.get(1)?;
         let xid: Vec<u8> = row.get(3)?;
@@ -122,9 +136,43 @@ async fn connect(bank: &Database) -> Result<Conn, String> {
     Conn::new(opts).await.map_err(said)
 }
 
-fn said(error: mysql_async::Error) -> String {
+fn said(error: Error) -> String {
     match error {
-        mysql_async::Error::Server(server) => server.message,
+        Error::Server(server) => server.message,
         other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_branch_that_is_prepared_during_the_removal_is_rolled_back() {
+        for url in handfast_testkit::server_urls("HANDFAST_TEST_MYSQL").unwrap_or_default() {
+            let bank = Database::for_test(url);
+            open(&bank).await.unwrap();
+            let update = format!("UPDATE {}_account SET balance = 1 WHERE id = 0", bank.own);
+            let prepare = async |name| {
+                let xid = format!("'{}{name}'", bank.branches);
+                let mut conn = connect(&bank).await.unwrap();
+                let sql = format!("XA START {xid}; {update}; XA END {xid}; XA PREPARE {xid}");
+                conn.query_drop(sql).await.unwrap();
+                conn.disconnect().await.unwrap();
+            };
+            prepare("first").await;
+            let mut watcher = connect(&bank).await.unwrap();
+            let removal = async {
+                let waits =
+                    "SELECT 1 FROM information_schema.processlist WHERE locate(?, info) = 1";
+                while watcher.exec_first::<u8, _, _>(waits, (&update,)).await.unwrap().is_none() {}
+                remove(&bank).await
+            };
+            let ((), removed) = tokio::join!(prepare("late"), removal);
+            assert_eq!(removed, Ok(()));
+            assert_eq!(in_doubt(&bank).await, Ok(BTreeSet::new()));
+            let tables = watcher.query::<String, _>(format!("SHOW TABLES LIKE '{}%'", bank.own));
+            assert_eq!(tables.await.unwrap(), [""; 0]);
+        }
     }
 }

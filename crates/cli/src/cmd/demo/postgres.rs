@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use handfast_client::{Transaction, params};
-use tokio_postgres::{Client, NoTls};
+use tokio_postgres::{Client, Error, NoTls, error::SqlState};
 
 use super::{
-    bank::{Books, Database},
+    bank::{Books, Database, repeat_removal},
     plan::{ACCOUNTS, BALANCE},
 };
 
@@ -55,7 +55,7 @@ pub async fn in_doubt(bank: &Database) -> Result<BTreeSet<String>, String> {
         Some(client) if !client.is_closed() => client,
         _ => connect(bank).await?,
     };
-    prepared(bank, watcher.insert(client)).await
+    prepared(bank, watcher.insert(client)).await.map_err(said)
 }
 
 pub async fn kill_sessions(bank: &Database) -> Result<usize, String> {
@@ -71,18 +71,32 @@ pub async fn kill_sessions(bank: &Database) -> Result<usize, String> {
 
 pub async fn remove(bank: &Database) -> Result<(), String> {
     let client = connect(bank).await?;
-    // A branch is left only if the demo was interrupted or has failed. It would block DROP.
-    for gid in prepared(bank, &client).await? {
-        client.batch_execute(&format!("ROLLBACK PREPARED '{gid}'")).await.map_err(said)?;
-    }
-    let drop = format!("DROP SCHEMA IF EXISTS {} CASCADE", bank.own);
-    client.batch_execute(&format!("SET lock_timeout = '5s'; {drop}")).await.map_err(said)
+    client.batch_execute("SET lock_timeout = '200ms'").await.map_err(said)?;
+    let remove = async || {
+        // A branch is left only if the demo was interrupted or has failed. It would block DROP.
+        for gid in prepared(bank, &client).await? {
+            client.batch_execute(&format!("ROLLBACK PREPARED '{gid}'")).await?;
+        }
+        client.batch_execute(&format!("DROP SCHEMA IF EXISTS {} CASCADE", bank.own)).await
+    };
+    repeat_removal(remove, is_blocked).await.map_err(said)
 }
 
-async fn prepared(bank: &Database, client: &Client) -> Result<BTreeSet<String>, String> {
+/// Whether another session holds a lock, is busy with the branch, or has just ended the branch.
+fn is_blocked(error: &Error) -> bool {
+    let codes = [
+        SqlState::LOCK_NOT_AVAILABLE,
+        SqlState::T_R_DEADLOCK_DETECTED,
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        SqlState::UNDEFINED_OBJECT,
+    ];
+    error.code().is_some_and(|code| codes.contains(code))
+}
+
+async fn prepared(bank: &Database, client: &Client) -> Result<BTreeSet<String>, Error> {
     let sql = "SELECT gid FROM pg_prepared_xacts
                WHERE database = current_database() AND starts_with(gid, $1)";
-    let rows = client.query(sql, &[&bank.branches]).await.map_err(said)?;
+    let rows = client.query(sql, &[&bank.branches]).await?;
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 
@@ -92,6 +106,38 @@ pub async fn connect(bank: &Database) -> Result<Client, String> {
     Ok(client)
 }
 
-fn said(error: tokio_postgres::Error) -> String {
+fn said(error: Error) -> String {
     error.as_db_error().map_or_else(|| error.to_string(), |db| db.message().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_branch_that_is_prepared_during_the_removal_is_rolled_back() {
+        let Some(url) = handfast_testkit::server_url("HANDFAST_TEST_POSTGRES") else { return };
+        let bank = Database::for_test(url);
+        open(&bank).await.unwrap();
+        let branch = |name| {
+            let update = format!("UPDATE {}.account SET balance = 1 WHERE id = 0", bank.own);
+            format!("BEGIN; {update}; PREPARE TRANSACTION '{}{name}'", bank.branches)
+        };
+        let (first, late) = (connect(&bank).await.unwrap(), connect(&bank).await.unwrap());
+        first.batch_execute(&branch("first")).await.unwrap();
+        let late_branch = branch("late");
+        let removal = async {
+            let waits =
+                "SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query = $1";
+            while first.query(waits, &[&late_branch]).await.unwrap().is_empty() {}
+            remove(&bank).await
+        };
+        let (late_result, removed) = tokio::join!(late.batch_execute(&late_branch), removal);
+        late_result.unwrap();
+        assert_eq!(removed, Ok(()));
+        assert_eq!(in_doubt(&bank).await, Ok(BTreeSet::new()));
+        let schemas =
+            first.query("SELECT FROM pg_namespace WHERE nspname = $1", &[&bank.own]).await;
+        assert!(schemas.unwrap().is_empty());
+    }
 }
