@@ -12,7 +12,7 @@
 use std::{
     sync::{Arc, mpsc},
     thread::{self, JoinHandle},
-    time::{SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use futures_channel::oneshot;
@@ -160,6 +160,15 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
     pub fn skip(&self, ms: u64) {
         self.0.clock.skip(ms);
         self.0.tell(self.0.lock());
+    }
+
+    /// Keeps the timers that follow skipped time from firing, for this long from now. It replaces
+    /// an earlier hold, so zero lets them fire.
+    #[doc(hidden)]
+    pub fn hold_timers(&self, time: Duration) {
+        let mut queues = self.0.lock();
+        queues.timers.held_until = (!time.is_zero()).then(|| Instant::now() + time);
+        self.0.tell(queues);
     }
 
     /// Whether a timer of [`Driver::arm_at`] or [`Driver::arm_pause`] is due and has not fired. If

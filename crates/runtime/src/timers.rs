@@ -99,6 +99,8 @@ pub(crate) struct Timers<T> {
     armed: u64,
     /// When timers at a time of day fired last.
     fired: Option<Instant>,
+    /// Until then, only timeouts fire. See [`Driver::hold_timers`](crate::Driver::hold_timers).
+    pub held_until: Option<Instant>,
 }
 
 /// What decides whether a timer fires.
@@ -138,10 +140,12 @@ impl<T> Timers<T> {
         }
     }
 
-    /// Whether the time of a pause, or a time of day, has come.
+    /// Whether the time of a pause, or a time of day, has come, even if its timer is held back.
     pub fn has_due(&self, clock: &Clock) -> bool {
-        let moment = Moment { now: Instant::now(), clock, is_crowded: false };
-        [Kind::Pause, Kind::At].iter().any(|kind| self.wait(*kind, moment) == Some(Duration::ZERO))
+        [Kind::Pause, Kind::At].into_iter().any(|kind| {
+            let first = self.by_kind[kind as usize].first_key_value();
+            first.is_some_and(|(first, _)| first.left_on(clock).is_zero())
+        })
     }
 
     /// The time until the next timer fires, if no clock jumps.
@@ -151,8 +155,10 @@ impl<T> Timers<T> {
 
     fn wait(&self, kind: Kind, Moment { now, clock, is_crowded }: Moment) -> Option<Duration> {
         let (first, _) = self.by_kind[kind as usize].first_key_value()?;
-        let held = self.fired.filter(|_| is_crowded && kind == Kind::At);
-        let held = held.map(|fired| (fired + CROWDED_EVERY).saturating_duration_since(now));
+        let fired = self.fired.filter(|_| is_crowded && kind == Kind::At);
+        let held_until = self.held_until.filter(|_| kind != Kind::Timeout);
+        let not_before = held_until.max(fired.map(|fired| fired + CROWDED_EVERY));
+        let held = not_before.map(|at| at.saturating_duration_since(now));
         Some(first.left_at(kind.now_us(now, clock)).max(held.unwrap_or_default()))
     }
 
@@ -178,6 +184,6 @@ impl<T> Timers<T> {
 
 impl<T> Default for Timers<T> {
     fn default() -> Self {
-        Self { by_kind: Default::default(), armed: 0, fired: None }
+        Self { by_kind: Default::default(), armed: 0, fired: None, held_until: None }
     }
 }

@@ -1,9 +1,12 @@
 //! Timers at a time of day, on a clock that the tests set.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering::SeqCst},
-    mpsc,
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+        mpsc,
+    },
+    time::Duration,
 };
 
 use handfast_log::Memory;
@@ -124,4 +127,22 @@ async fn skipped_time_ends_pauses_but_no_timeouts_and_dates_records() {
     assert_eq!(entries.unwrap()[0].at_ms, NOON + 2 * DAY);
     assert_eq!(other.driver.clock().now_ms(), NOON);
     bed.driver.stop().await;
+}
+
+#[tokio::test]
+async fn held_timers_stay_due_until_the_hold_is_lifted_or_runs_out() {
+    for last_hold in [Duration::ZERO, Duration::from_millis(1)] {
+        let mut bed = Bed::new();
+        bed.start();
+        bed.driver.arm_pause(DAY, "pause".into(), Input::Ask);
+        bed.driver.arm_at(NOON + DAY, "at".into(), Input::Ask);
+        bed.driver.hold_timers(Duration::from_millis(DAY));
+        bed.driver.skip(2 * DAY);
+        bed.driver.arm(1, "timeout".into(), Input::Ask);
+        assert_eq!(bed.turn(), ["timeout"]);
+        assert!(bed.driver.has_due());
+        bed.driver.hold_timers(last_hold);
+        assert_eq!(bed.turn(), ["pause", "at"]);
+        bed.driver.stop().await;
+    }
 }

@@ -25,20 +25,41 @@ use super::Api;
 
 /// How long the timers of a share may take to fire when the test clock is moved.
 const FIRED_WITHIN: Duration = Duration::from_secs(60);
+/// How long the timers of a share wait for the clocks of the other shares to move. After that they
+/// fire anyway, because the request that moves the clocks may have been dropped.
+const HELD_AT_MOST: Duration = Duration::from_secs(10);
 
 /// A question to all shares. Each answers as the method of the same name. A filter has no labels
 /// and times, which the asking node applies, and which a node of 0.5.0 would refuse.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Survey {
-    Voting { filter: wire::ListFilter, scope: Scope },
-    Troubled { filter: wire::ListFilter, scope: Scope },
-    Latest { gids: Vec<String> },
+    Voting {
+        filter: wire::ListFilter,
+        scope: Scope,
+    },
+    Troubled {
+        filter: wire::ListFilter,
+        scope: Scope,
+    },
+    Latest {
+        gids: Vec<String>,
+    },
     Census {},
     SagaQueues {},
-    TroublesWithin { scope: Scope, gids: Vec<String> },
-    OpenGid { run: RunId },
-    SkipTo { now_ms: u64 },
+    TroublesWithin {
+        scope: Scope,
+        gids: Vec<String>,
+    },
+    OpenGid {
+        run: RunId,
+    },
+    SkipTo {
+        now_ms: u64,
+        /// A node of 0.5.0 neither sends nor reads it.
+        #[serde(default)]
+        holds_timers: bool,
+    },
 }
 
 impl Call for Survey {
@@ -67,7 +88,9 @@ impl Survey {
                 found!(here.troubles_within(scope, gids).await?)
             }
             Self::OpenGid { run } => found!(here.open_gid(run)),
-            Self::SkipTo { now_ms } => found!(here.skip_to(now_ms).await?),
+            Self::SkipTo { now_ms, holds_timers } => {
+                found!(here.skip_to(now_ms, holds_timers).await?)
+            }
         }
     }
 }
@@ -79,25 +102,37 @@ impl Api {
         runs.find_map(|run| self.runs.table().gid(run)).map(|gid: Arc<str>| (*gid).into())
     }
 
-    /// As [`Runs::skip`], at all shares. They are told the new time and not the difference, so a
-    /// call can be repeated, and a node that has joined since the last skip catches up.
+    /// Moves the clocks of all shares forward, and returns the time when the timers that are due
+    /// have fired. The shares are told the new time and not the difference, so a call can be
+    /// repeated, and a node that has joined since the last skip catches up.
+    ///
+    /// All clocks move before any timer fires. A timer may start a run at another share, and if that
+    /// share's clock moved later, the same skip would also end the new run's first wait.
     pub async fn skip_all(&self, ms: u64) -> Result<u64, Problem> {
-        let all = (Blocks::ALL, FIRED_WITHIN);
-        let to = |now_ms| self.role.gather_of(all, Survey::SkipTo { now_ms }, self.skip_to(now_ms));
-        let before = to(0).await?;
+        let to = |now_ms, holds_timers| {
+            let patience = if holds_timers { HELD_AT_MOST } else { FIRED_WITHIN };
+            let survey = Survey::SkipTo { now_ms, holds_timers };
+            self.role.gather_of((Blocks::ALL, patience), survey, self.skip_to(now_ms, holds_timers))
+        };
+        let before = to(0, false).await?;
         if let Some(missing) = before.unchecked("transactions") {
             return Err(Problem::new(&codes::NO_OWNER, missing));
         }
-        self.skip_to(before.found().max().unwrap_or(0)).await?;
-        let now_ms = self.runs.skip(ms).await?;
-        match to(now_ms).await?.unchecked("the clock may be behind") {
+        self.skip_to(before.found().max().unwrap_or(0), true).await?;
+        let now_ms = self.runs.skip(ms, HELD_AT_MOST).await?;
+        to(now_ms, true).await?;
+        // The owner of a spread cluster has a partition of its own, which no survey reaches.
+        self.runs.fire_timers().await?;
+        match to(now_ms, false).await?.unchecked("the clock may be behind") {
             None => Ok(now_ms),
             Some(behind) => Err(Problem::new(&codes::UNKNOWN, behind)
                 .cure("Send `by_ms` 0: that brings all nodes to the same time.")),
         }
     }
 
-    async fn skip_to(&self, now_ms: u64) -> Result<u64, Problem> {
-        Ok(self.runs.skip(now_ms.saturating_sub(self.runs.now_ms())).await?)
+    async fn skip_to(&self, now_ms: u64, holds_timers: bool) -> Result<u64, Problem> {
+        let behind_ms = now_ms.saturating_sub(self.runs.now_ms());
+        let now_ms = self.runs.skip(behind_ms, HELD_AT_MOST).await?;
+        Ok(if holds_timers { now_ms } else { self.runs.fire_timers().await? })
     }
 }

@@ -259,11 +259,19 @@ impl Runs {
         tokio::time::timeout(within, loaded).await.is_ok()
     }
 
-    /// Moves the clock forward, and returns its time when the timers that are due have fired.
-    pub(crate) async fn skip(self: &Arc<Self>, ms: u64) -> Result<u64, Rejected> {
+    /// Moves the clock forward, and returns its time. The timers that become due wait for
+    /// [`Runs::fire_timers`], at most for `hold`.
+    pub(crate) async fn skip(self: &Arc<Self>, ms: u64, hold: Duration) -> Result<u64, Rejected> {
         // Inputs that came before must arm their timers by the old time.
         self.ask_unless_store_is_down(|_| ()).await?;
+        self.driver.hold_timers(hold);
         self.driver.skip(ms);
+        Ok(self.now_ms())
+    }
+
+    /// Returns the clock's time when the timers that are due have fired.
+    pub(crate) async fn fire_timers(self: &Arc<Self>) -> Result<u64, Rejected> {
+        self.driver.hold_timers(Duration::ZERO);
         let for_job = Arc::clone(self);
         let is_done =
             move || for_job.table.loading.load(Ordering::Acquire) == 0 && !for_job.driver.has_due();

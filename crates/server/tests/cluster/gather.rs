@@ -167,3 +167,42 @@ async fn events_run_and_signal_sagas_at_all_shares_and_the_test_clock_ends_their
     other.shows(runs, |it| is_ended(&it.body["versions"][0])).await;
     tokio::join!(owner.stop(), other.stop());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_timer_fires_before_the_test_clock_has_moved_at_all_shares() {
+    const DAY_MS: u64 = 86_400_000;
+    let Some(store) = Store::new() else { return };
+    let ((owner, other, line), gids) = (pair(&store, &[("test_clock", "true")]).await, gids(2));
+    let pause = json!([{ "name": "pause", "kind": "wait", "delay": "1d" }]);
+    let saga = json!({ "name": "renew", "version": 1, "deadline": "30d", "branches": pause });
+    assert_eq!(owner.send(Method::PUT, "/v1/sagas/renew", &[], saga).await.status, 200);
+    let start = json!([{ "name": "next", "kind": "deliver", "resource": "sagas", "delay": "1d",
+        "do": { "call": "START /renew", "body": { "gid": gids[1] } } }]);
+    let due_ms = async |gid: &str| {
+        let (path, due_ms) = (format!("{PATH}/{gid}"), "/waiting/0/until_ms");
+        let is_known = |run: &Json| run.pointer(due_ms).is_some() || run["state"] == "committed";
+        let run = owner.shows(&path, |it| is_known(&it.body)).await.body;
+        run.pointer(due_ms).and_then(Json::as_u64).unwrap_or_else(|| panic!("no wait: {run}"))
+    };
+    owner.post(PATH, json!({ "gid": gids[0], "branches": start })).await;
+    let first_due_ms = due_ms(&gids[0]).await;
+
+    // The first query only reads the clocks.
+    line.hold(|request| request.contains("skip_to") && !request.contains(r#""now_ms":0"#));
+    let advance = owner.post("/v1/clock:advance", json!({ "by_ms": DAY_MS }));
+    let (moved, ()) = tokio::join!(advance, async {
+        // A new wait shows the time of the owner's share.
+        for gid in (0..).map(|number| format!("probe-{number}")).filter(|gid| block(gid) < 128) {
+            let wait = json!([{ "name": "pause", "kind": "wait", "delay": "2d" }]);
+            owner.post(PATH, json!({ "gid": gid, "wait": "none", "branches": wait })).await;
+            if due_ms(&gid).await >= first_due_ms + 2 * DAY_MS {
+                break;
+            }
+        }
+        assert_eq!(due_ms(&gids[0]).await, first_due_ms);
+        line.release();
+    });
+    assert_eq!(moved.status, 200, "{moved:?}");
+    assert!(due_ms(&gids[1]).await >= first_due_ms + DAY_MS);
+    tokio::join!(owner.stop(), other.stop());
+}
