@@ -137,7 +137,7 @@ impl StoreLog {
     fn changes<'a>(&mut self, batch: &'a Batch, last: Position, now_ms: u64) -> Changes<'a> {
         let layout = self.layout();
         let mut changes = Changes::new(self.kind, batch, now_ms, layout);
-        if layout == LogLayout::Generations {
+        if layout >= LogLayout::Generations {
             changes.generation = self.finished.generation(now_ms);
             let names = batch.changes().iter().map(|change| &*change.stream);
             let unchecked = names.filter(|name| self.ahead.may_be_finished(name));

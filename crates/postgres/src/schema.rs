@@ -79,7 +79,7 @@ pub(crate) const MIGRATION_FILES: &[&str] = &[
     GRANTS,
 ];
 
-/// The tables that a store has for its logs. A migration only ever raises it.
+/// The tables and functions that a store has for its logs. A migration only ever raises it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LogLayout {
     /// As up to 0.4.0.
@@ -88,12 +88,16 @@ pub(crate) enum LogLayout {
     Labels,
     /// With `finished`, too.
     Generations,
+    /// With the function `existing`, too.
+    NameSearch,
 }
 
 impl LogLayout {
     /// An expression that tells the layout in its statement's snapshot.
     pub(crate) const SQL: &str = "(SELECT count(*) FROM pg_catalog.pg_class WHERE relname IN \
-        ('stream_label', 'finished') AND relnamespace = '{s}'::regnamespace)";
+        ('stream_label', 'finished') AND relnamespace = '{s}'::regnamespace) + \
+        (SELECT count(*) FROM pg_catalog.pg_proc WHERE proname = 'existing' \
+        AND pronamespace = '{s}'::regnamespace)";
 
     /// Asks for the layout with `query`, which runs a statement without arguments.
     pub(crate) fn ask<E>(query: impl FnOnce(&str) -> Result<Vec<Row>, E>) -> Result<Self, E> {
@@ -106,7 +110,8 @@ impl LogLayout {
         match row.get::<_, i64>(column) {
             0 => Self::Plain,
             1 => Self::Labels,
-            _ => Self::Generations,
+            2 => Self::Generations,
+            _ => Self::NameSearch,
         }
     }
 }

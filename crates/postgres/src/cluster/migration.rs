@@ -34,7 +34,7 @@ impl Migration {
 
     /// Whether the store is known to have all that a new one has.
     pub(super) fn is_done(&self) -> bool {
-        self.database.layout() == LogLayout::Generations
+        self.database.layout() == LogLayout::NameSearch
     }
 
     /// Migrates the store if that is possible now.
@@ -43,7 +43,8 @@ impl Migration {
         if self.reported.as_ref() != Some(&trouble) {
             let consequence = match self.database.layout() {
                 LogLayout::Plain => "it keeps no labels, failures or restarts",
-                _ => "it writes more WAL than it needs to",
+                LogLayout::Labels => "it writes more WAL than it needs to",
+                _ => "its appends take more processor time than they need to",
             };
             tracing::warn!(
                 store = self.database.location(),
@@ -101,7 +102,7 @@ impl Migration {
         let accept = self.database.settings().accept_unreplicated;
         let script = format!("SELECT {{s}}.durable({accept});\n{}", MIGRATION_FILES.join("\n"));
         self.link.script(&script, wait)?;
-        self.database.raise_layout(LogLayout::Generations);
+        self.database.raise_layout(LogLayout::NameSearch);
         tracing::info!(store = self.database.location(), "the store is migrated");
         Ok(())
     }

@@ -46,7 +46,7 @@ pub(super) struct Changes<'a> {
 
 impl<'a> Changes<'a> {
     pub(super) fn new(kind: i16, batch: &'a Batch, at_ms: u64, layout: LogLayout) -> Self {
-        let has_generations = layout == LogLayout::Generations;
+        let has_generations = layout >= LogLayout::Generations;
         let mut all = Self { kind, at_ms: at_ms.cast_signed(), has_generations, ..Self::default() };
         // Nodes up to 0.4.0 cannot read packs, and only a later layout keeps those nodes out.
         let may_pack = layout >= LogLayout::Labels;

@@ -78,7 +78,7 @@ impl Exporting {
         items.extend(ages.iter().map(rows::age).map(later).map(LogItem::Age));
         items.extend(rows.names(&held)?.into_iter().map(LogItem::Held));
         let layout = LogLayout::ask(|sql| snapshot.query(sql, &[]))?;
-        let has_finished = layout == LogLayout::Generations;
+        let has_finished = layout >= LogLayout::Generations;
         snapshot.query(&[CURSOR, if has_finished { FINISHED } else { "" }].concat(), &args)?;
         Ok(Self {
             snapshot: Some(snapshot),

@@ -68,7 +68,7 @@ impl Lists {
         query: &QueryByLayout,
         args: &[Arg<'_>],
     ) -> Result<Vec<Row>, LogError> {
-        let is_current = || self.reader.tenure().database().layout() == LogLayout::Generations;
+        let is_current = || self.reader.tenure().database().layout() >= LogLayout::Generations;
         if !is_current() {
             let rows = read(&self.reader, query.unmigrated, args)?;
             // Only a check afterwards proves that no stream had moved out of its sight.
@@ -84,7 +84,7 @@ impl Lists {
         if !self.reader.has_others() {
             return Ok(false);
         }
-        Ok(LogLayout::ask(|sql| self.reader.read(sql, &[]))? == LogLayout::Generations)
+        Ok(LogLayout::ask(|sql| self.reader.read(sql, &[]))? >= LogLayout::Generations)
     }
 
     fn is_too_long(&self) -> Result<bool, LogError> {

@@ -116,8 +116,8 @@ impl StoreLog {
         let names: Vec<_> = unread.iter().map(|name| name.as_bytes()).collect();
         let asked = placeholders(args.len() + 1, 2);
         let existing = match self.layout() {
-            LogLayout::Generations => format!(", {{s}}.existing({asked})"),
-            LogLayout::Plain | LogLayout::Labels => {
+            LogLayout::NameSearch => format!(", {{s}}.existing({asked})"),
+            LogLayout::Plain | LogLayout::Labels | LogLayout::Generations => {
                 format!(", ARRAY(SELECT place FROM {{s}}.pages({asked}, 0, 0))")
             }
         };

@@ -239,6 +239,26 @@ fn an_administrator_migrates_if_the_nodes_may_not() {
 }
 
 #[test]
+fn a_store_without_the_search_for_new_names_works_and_gets_it() {
+    let bed = Bed::new();
+    bed.connect().unwrap();
+    bed.sql("DROP FUNCTION {s}.existing");
+    let role = Role::new(&bed);
+    bed.sql(GRANTS);
+    let node = bed.node_at("may-not-migrate", &role.1);
+    let owned = node.take_now().unwrap();
+    let mut log = owned.take_log(LogName::Transactions).unwrap();
+    log.read_ahead(vec!["new".into()]);
+    finish_labelled(&mut *log);
+    assert!(!log.needs_round_trip("new"));
+    assert_eq!(bed.sql("SELECT count(*) FROM {s}.finished"), "1");
+
+    let _node = bed.node("b");
+    until(|| (bed.sql("SELECT to_regproc('{s}.existing') IS NOT NULL") == "t").then_some(()));
+    assert_eq!(names(&*log), ["labelled"]);
+}
+
+#[test]
 fn a_migration_whose_connection_ends_leaves_nothing() {
     let bed = unmigrated();
     let mut psql = handfast_testkit::system_command("psql");
