@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import inspect
+from annotationlib import Format, ForwardRef
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any
@@ -247,7 +248,7 @@ async def _exchange(request: Request, response: Response, tasks: BackgroundTasks
 
 
 def _without_tx(endpoint: Callable[..., Any]) -> inspect.Signature:
-    signature, keyword = inspect.signature(endpoint, eval_str=True), inspect.Parameter.KEYWORD_ONLY
+    signature, keyword = _evaluated_signature(endpoint), inspect.Parameter.KEYWORD_ONLY
     if "tx" not in signature.parameters:
         raise TypeError(f"`{endpoint.__name__}` needs a parameter `tx`")
     kept = [one.replace(kind=keyword) for one in signature.parameters.values() if one.name != "tx"]
@@ -268,6 +269,29 @@ def _plain(answer: object) -> object:
 def _signature(work: Callable[..., object]) -> inspect.Signature:
     """What FastAPI sees: the request in the place of `call` and `db`."""
     keyword = inspect.Parameter.KEYWORD_ONLY
-    further = list(inspect.signature(work, eval_str=True).parameters.values())[2:]
+    further = list(_evaluated_signature(work).parameters.values())[2:]
     request = inspect.Parameter("handfast_request", keyword, annotation=Request)
     return inspect.Signature([request, *(each.replace(kind=keyword) for each in further)])
+
+
+def _evaluated_signature(function: Callable[..., object]) -> inspect.Signature:
+    """Evaluates the annotations, because FastAPI would look for their names in this module.
+
+    A type that is imported only for type checkers stays a forward reference, as in FastAPI.
+    """
+    try:
+        return inspect.signature(function, eval_str=True)
+    except NameError:
+        signature = inspect.signature(function, annotation_format=Format.FORWARDREF)
+    names = getattr(inspect.unwrap(function), "__globals__", {})
+
+    def evaluate(annotation: object) -> object:
+        if not isinstance(annotation, str):
+            return annotation
+        return ForwardRef(annotation).evaluate(globals=names, format=Format.FORWARDREF)
+
+    parameters = signature.parameters.values()
+    return signature.replace(
+        parameters=[one.replace(annotation=evaluate(one.annotation)) for one in parameters],
+        return_annotation=evaluate(signature.return_annotation),
+    )
