@@ -106,8 +106,8 @@ impl Api {
     /// have fired. The shares are told the new time and not the difference, so a call can be
     /// repeated, and a node that has joined since the last skip catches up.
     ///
-    /// All clocks move before any timer fires. A timer may start a run at another share, and if that
-    /// share's clock moved later, the same skip would also end the new run's first wait.
+    /// The shares hold their timers until all clocks have moved. A timer may start a run at another
+    /// share, and if that share's clock moved later, the same skip would end the new run's wait.
     pub async fn skip_all(&self, ms: u64) -> Result<u64, Problem> {
         let to = |now_ms, holds_timers| {
             let patience = if holds_timers { HELD_AT_MOST } else { FIRED_WITHIN };
