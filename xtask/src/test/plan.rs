@@ -26,6 +26,7 @@ const ON_NEWEST: Selection = &[
     ("server-tests", "sessions::leases::ending::"),
     ("cli-tests", "start::"),
     ("cli-tests", "init::servers::"),
+    ("crates/cli unit tests", "cmd::demo::"),
 ];
 
 /// The suite whose scenarios run again in the other languages.

@@ -1,6 +1,9 @@
 //! A bank in MariaDB or MySQL: two tables with names of their own.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use handfast_client::{Transaction, params};
 use mysql_async::{Conn, Error, Opts, Row, prelude::Queryable as _};
@@ -64,7 +67,8 @@ pub async fn books(bank: &Database) -> Result<Books, String> {
 }
 
 pub async fn in_doubt(bank: &Database) -> Result<BTreeSet<String>, String> {
-    prepared(bank, &mut connect(bank).await?).await.map_err(said)
+    let branches = prepared(bank, &mut connect(bank).await?).await.map_err(said)?;
+    Ok(branches.into_keys().collect())
 }
 
 pub async fn kill_sessions(bank: &Database) -> Result<usize, String> {
@@ -100,8 +104,8 @@ pub async fn remove(bank: &Database) -> Result<(), String> {
     let tables = format!("{own}_account, {own}_transfer, {}", marker_table(bank));
     let remove = async || {
         // A branch is left only if the demo was interrupted or has failed. It would block DROP.
-        for gid in prepared(bank, &mut conn).await? {
-            conn.query_drop(format!("XA ROLLBACK '{gid}'")).await?;
+        for (gid, format_id) in prepared(bank, &mut conn).await? {
+            conn.query_drop(format!("XA ROLLBACK '{gid}','',{format_id}")).await?;
         }
         conn.query_drop(format!("DROP TABLE IF EXISTS {tables}")).await
     };
@@ -113,15 +117,16 @@ fn is_blocked(error: &Error) -> bool {
     matches!(error, Error::Server(server) if codes.contains(&server.code))
 }
 
-async fn prepared(bank: &Database, conn: &mut Conn) -> Result<BTreeSet<String>, Error> {
+/// The demo's prepared branches, each with its format id, without which MySQL does not find it.
+async fn prepared(bank: &Database, conn: &mut Conn) -> Result<BTreeMap<String, i64>, Error> {
     let rows: Vec<Row> = conn.query("XA RECOVER").await?;
-    let gtrid = |row: Row| {
+    let branch = |row: Row| {
         let length: usize = row.get(1)?;
         let xid: Vec<u8> = row.get(3)?;
-        String::from_utf8(xid.get(..length)?.to_vec()).ok()
+        Some((String::from_utf8(xid.get(..length)?.to_vec()).ok()?, row.get(0)?))
     };
-    let ours = |gid: &String| gid.starts_with(&bank.branches);
-    Ok(rows.into_iter().filter_map(gtrid).filter(ours).collect())
+    let ours = |(gid, _): &(String, i64)| gid.starts_with(&bank.branches);
+    Ok(rows.into_iter().filter_map(branch).filter(ours).collect())
 }
 
 async fn connect(bank: &Database) -> Result<Conn, String> {
@@ -147,32 +152,40 @@ fn said(error: Error) -> String {
 mod tests {
     use super::*;
 
+    /// Waits until so many sessions meet the condition.
+    async fn until_sessions(bank: &Database, count: u64, condition: &str) {
+        let sql = format!("SELECT count(*) FROM information_schema.processlist WHERE {condition}");
+        let mut conn = connect(bank).await.unwrap();
+        let looks = async { while conn.query_first(&sql).await.unwrap() != Some(count) {} };
+        tokio::time::timeout(Duration::from_secs(60), looks).await.expect(condition);
+    }
+
     #[tokio::test]
     async fn a_branch_that_is_prepared_during_the_removal_is_rolled_back() {
-        for url in handfast_testkit::server_urls("HANDFAST_TEST_MYSQL").unwrap_or_default() {
-            let bank = Database::for_test(url);
-            open(&bank).await.unwrap();
-            let update = format!("UPDATE {}_account SET balance = 1 WHERE id = 0", bank.own);
-            let prepare = async |name| {
-                let xid = format!("'{}{name}'", bank.branches);
-                let mut conn = connect(&bank).await.unwrap();
-                let sql = format!("XA START {xid}; {update}; XA END {xid}; XA PREPARE {xid}");
-                conn.query_drop(sql).await.unwrap();
-                conn.disconnect().await.unwrap();
-            };
-            prepare("first").await;
-            let mut watcher = connect(&bank).await.unwrap();
-            let removal = async {
-                let waits =
-                    "SELECT 1 FROM information_schema.processlist WHERE locate(?, info) = 1";
-                while watcher.exec_first::<u8, _, _>(waits, (&update,)).await.unwrap().is_none() {}
-                remove(&bank).await
-            };
-            let ((), removed) = tokio::join!(prepare("late"), removal);
-            assert_eq!(removed, Ok(()));
-            assert_eq!(in_doubt(&bank).await, Ok(BTreeSet::new()));
-            let tables = watcher.query::<String, _>(format!("SHOW TABLES LIKE '{}%'", bank.own));
-            assert_eq!(tables.await.unwrap(), [""; 0]);
-        }
+        let Some(url) = handfast_testkit::server_url("HANDFAST_TEST_MYSQL") else { return };
+        let bank = Database::for_test(url);
+        open(&bank).await.unwrap();
+        let update = format!("UPDATE {}_account SET balance = 1 WHERE id = 0", bank.own);
+        let prepare = async |name| {
+            // With the format id of a node's branches.
+            let xid = format!("'{}{name}','',0x4846", bank.branches);
+            let mut conn = connect(&bank).await.unwrap();
+            let sql = format!("XA START {xid}; {update}; XA END {xid}; XA PREPARE {xid}");
+            conn.query_drop(sql).await.unwrap();
+            let session = conn.id();
+            conn.disconnect().await.unwrap();
+            until_sessions(&bank, 0, &format!("id = {session}")).await;
+        };
+        prepare("first").await;
+        let removal = async {
+            let waits = format!("locate('{update}', info) = 1 AND state = 'updating'");
+            until_sessions(&bank, 1, &waits).await;
+            assert_eq!(remove(&bank).await, Ok(()));
+        };
+        tokio::join!(prepare("late"), removal);
+        assert_eq!(in_doubt(&bank).await, Ok(BTreeSet::new()));
+        let mut conn = connect(&bank).await.unwrap();
+        let tables = conn.query::<String, _>(format!("SHOW TABLES LIKE '{}%'", bank.own));
+        assert_eq!(tables.await.unwrap(), [""; 0]);
     }
 }

@@ -112,6 +112,8 @@ fn said(error: Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[tokio::test]
@@ -129,7 +131,9 @@ mod tests {
         let removal = async {
             let waits =
                 "SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query = $1";
-            while first.query(waits, &[&late_branch]).await.unwrap().is_empty() {}
+            let looks =
+                async { while first.query(waits, &[&late_branch]).await.unwrap().is_empty() {} };
+            tokio::time::timeout(Duration::from_secs(60), looks).await.expect(waits);
             remove(&bank).await
         };
         let (late_result, removed) = tokio::join!(late.batch_execute(&late_branch), removal);
