@@ -40,17 +40,20 @@ from handfast import Handfast, Saga
 
 saga, forking = Saga("fork", version=1), multiprocessing.get_context("fork")
 
-def sleep(began):
+# It makes no system call that a signal could interrupt.
+def compute(began):
     began.set()
-    for _ in range(600):
-        time.sleep(0.05)
+    end = time.monotonic() + 30
+    while time.monotonic() < end:
+        pass
 
 @saga.external
-def convert():
+def convert(input):
     began = forking.Event()
-    child = forking.Process(target=sleep, args=[began])
+    child = forking.Process(target=compute, args=[began])
     child.start()
-    began.wait()
+    if input["when"] == "once it runs":
+        began.wait()
     child.terminate()
     child.join()
     return child.exitcode
@@ -76,12 +79,13 @@ def test_the_manual_s_programs(handfast_node, tmp_path):
         assert (process.wait(120), process.output()) == (0, "visa Decimal('19.90')\n3\n")
 
 
-def test_a_function_can_terminate_a_process_that_it_has_forked(hf, handfast_node, tmp_path):
+@pytest.mark.parametrize("when", ["at once", "once it runs"])
+def test_a_function_can_terminate_a_process_that_it_has_forked(hf, handfast_node, tmp_path, when):
     saga = Saga("fork", version=1)
-    convert = saga.external(lambda: None, name="convert")
+    convert = saga.external(lambda input: None, name="convert")
     hf.apply_saga(saga.definition(), literal_strings=False)
     with running(handfast_node, tmp_path, FORKING_WORKER):
-        assert hf.run_saga(saga).output(convert) == -signal.SIGTERM
+        assert hf.run_saga(saga, {"when": when}).output(convert) == -signal.SIGTERM
 
 
 def test_a_step_and_its_caller_outlive_the_node(hf, handfast_node, caplog):

@@ -14,6 +14,10 @@ from typing import Any
 _log = logging.getLogger("handfast")
 
 _EXIT_SECONDS = 5.0
+_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+
+# Its `blocked` has the signals that this thread holds back while it forks.
+_forking = threading.local()
 
 
 class StopSignals:
@@ -29,7 +33,7 @@ class StopSignals:
 
     def __enter__(self) -> None:
         if threading.current_thread() is threading.main_thread():
-            for number in (signal.SIGTERM, signal.SIGINT):
+            for number in _SIGNALS:
                 self._earlier[number] = signal.getsignal(number) or signal.SIG_DFL
                 signal.signal(number, self)
 
@@ -48,7 +52,7 @@ class StopSignals:
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
         earlier = self._earlier[number]
-        # A fork inherits the handler without the worker, and a server may restore it after the end.
+        # A server may restore the handler in a fork, which has no worker, or after the end.
         has_worker = os.getpid() == self._pid and not self._has_ended
         if has_worker:
             self._received.append(number)
@@ -65,6 +69,32 @@ class StopSignals:
                 raise
             # A handler's `sys.exit` must not cancel the running functions.
             self._deferred = error
+
+
+def _block_before_fork() -> None:
+    """Python would drop a signal that reaches the fork before its handlers are restored."""
+    handled = {number for number in _SIGNALS if isinstance(signal.getsignal(number), StopSignals)}
+    _forking.blocked = handled - signal.pthread_sigmask(signal.SIG_BLOCK, handled)
+
+
+def _unblock_after_fork() -> None:
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, vars(_forking).pop("blocked", ()))
+
+
+def _restore_in_fork() -> None:
+    """In a function's fork, Python runs a handler only if its signal interrupts a system call."""
+    for number in _SIGNALS:
+        while isinstance(handler := signal.getsignal(number), StopSignals):
+            signal.signal(number, handler._earlier[number])
+    _unblock_after_fork()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(
+        before=_block_before_fork,
+        after_in_parent=_unblock_after_fork,
+        after_in_child=_restore_in_fork,
+    )
 
 
 def _is_of_application(handler: Any) -> bool:
