@@ -1,6 +1,5 @@
 name: order
 version: 1
-edition: 2027
 description: Take an order, charge the card, reserve what is ordered, book the courier.
 
 input:

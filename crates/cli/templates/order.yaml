@@ -1,6 +1,5 @@
 name: order
 version: 1
-edition: 2027
 deadline: 7d
 input: { required: [card, amount, item, address] }
 branches:

@@ -68,7 +68,7 @@ async fn main() -> ExitCode {
 }
 
 async fn run(Bank { server, id, task }: Bank) -> Result<(), Failure> {
-    let hf = Handfast::builder(&server).edition(2027).build()?;
+    let hf = Handfast::builder(&server).build()?;
     // Nothing happens if these versions are registered already.
     hf.add_schema(&serde_json::from_str(include_str!("../deposited.json"))?).await?;
     let accounts = hf.repository().with_snapshots("account-v1", Snapshots::EveryEvents(100));

@@ -37,7 +37,7 @@ func run(args []string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	hf, err := handfast.New(handfast.Config{
-		URL: os.Getenv("HANDFAST_SERVER"), Edition: 2027, FailFast: true,
+		URL: os.Getenv("HANDFAST_SERVER"), FailFast: true,
 	})
 	if err != nil {
 		return err

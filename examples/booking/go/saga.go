@@ -27,7 +27,6 @@ func declareSaga(
 	saga := handfast.NewSaga[bookingInput](handfast.SagaConfig{
 		Name:    "booking",
 		Version: 1,
-		Edition: 2027,
 		// One run at a time has the seat, so nobody pays for a seat that another customer gets.
 		Locks:        []handfast.Template{"seat/{{input.seat}}"},
 		Labels:       map[string]handfast.Template{"customer": "{{input.customer}}"},

@@ -14,7 +14,7 @@ from tables import DATABASE_URL, Booking, FreeSeats, Seat
 from handfast import AsyncHandfast
 from handfast.idempotency import AsgiMiddleware, Rule
 
-hf = AsyncHandfast(edition=2027, fail_fast=True)
+hf = AsyncHandfast(fail_fast=True)
 sessions = async_sessionmaker(create_async_engine(DATABASE_URL))
 app = FastAPI()
 

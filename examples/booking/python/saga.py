@@ -26,7 +26,6 @@ class BookingInput:
 booking = Saga(
     "booking",
     version=1,
-    edition=2027,
     input=BookingInput,
     # One run at a time has the seat, so nobody pays for a seat that another customer gets.
     locks=[Template("seat/{{input.seat}}")],

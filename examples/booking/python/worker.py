@@ -11,7 +11,7 @@ from tables import DATABASE_URL, FreeSeats, Seat
 from handfast import Event, Handfast, ReadModel
 
 logging.basicConfig()
-hf = Handfast(edition=2027)
+hf = Handfast()
 # A connection for each running function, and one for the read model.
 sessions = sessionmaker(create_engine(DATABASE_URL, pool_size=9))
 

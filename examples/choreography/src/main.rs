@@ -64,7 +64,7 @@ async fn main() -> ExitCode {
 }
 
 async fn run(Arguments { data, port, broker, task }: Arguments) -> Result<()> {
-    let hf = Handfast::builder(&format!("http://127.0.0.1:{port}")).edition(2027).build()?;
+    let hf = Handfast::builder(&format!("http://127.0.0.1:{port}")).build()?;
     let names = SERVICES.map(|service| service.name);
     match task {
         Task::Up => stage::up(&SERVICES, &data, port, broker.as_deref()).await,

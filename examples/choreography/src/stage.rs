@@ -83,7 +83,7 @@ async fn prepare(url: &str, services: &[Service]) -> Result<String> {
 
 async fn store_flow(directory: &Path, port: u16) -> Result<()> {
     let url = format!("http://127.0.0.1:{port}");
-    let hf = Handfast::builder(&url).edition(2027).build()?;
+    let hf = Handfast::builder(&url).build()?;
     while hf.ready().await.is_err() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

@@ -44,11 +44,10 @@ async fn run(Arguments { directory, transfers }: Arguments) -> Result<(), Error>
     let north = Bank::open(&directory.join("north.db"))?;
     let south = Bank::open(&directory.join("south.db"))?;
     let settings = Settings::directory(directory.join("handfast"))
-        .edition(2027)
         .resource("north", north.serve().await?)
         .resource("south", south.serve().await?);
     let node = Node::open(settings).await?;
-    // With a dedicated node: Handfast::builder("http://127.0.0.1:7400").edition(2027).build()?
+    // With a dedicated node: Handfast::builder("http://127.0.0.1:7400").build()?
     let hf = node.client();
 
     let work = async {

@@ -55,7 +55,7 @@ impl Callers {
         let mut tasks = JoinSet::new();
         for number in 0..callers {
             let hangs_up = if number == 1 { HASTY } else { Duration::MAX };
-            let node = Handfast::builder(node).edition(2027).timeout(PATIENT).build();
+            let node = Handfast::builder(node).timeout(PATIENT).build();
             let node = node.map_err(|e| e.to_string())?;
             let (send, shared) = (send.clone(), shared.clone());
             tasks.spawn(async move {

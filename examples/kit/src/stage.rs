@@ -76,7 +76,7 @@ impl Stage {
     /// # Errors
     /// The client cannot be built.
     pub fn node(&self) -> Result<Handfast, String> {
-        Handfast::builder(self.world.url()).edition(2027).build().map_err(|e| e.to_string())
+        Handfast::builder(self.world.url()).build().map_err(|e| e.to_string())
     }
 
     /// The processes: the node, then the services.

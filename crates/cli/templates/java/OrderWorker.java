@@ -14,12 +14,11 @@ public class OrderWorker {
 
   public static void main(String[] args) {
     Saga<Order> purchase = Saga.of("purchase", 1, Order.class).deadline(Duration.ofDays(1));
-    purchase.edition(2027);
     purchase.external("charge", OrderWorker::charge).undo(call -> revert(call, "refunded"));
     purchase.external("reserve", OrderWorker::reserve).undo(call -> revert(call, "released"));
     purchase.external("book", OrderWorker::book).undo(call -> revert(call, "cancelled"));
     String server = System.getenv().getOrDefault("HANDFAST_SERVER", "http://127.0.0.1:7400");
-    Worker.of(Handfast.builder(server).edition(2027).build(), purchase).run();
+    Worker.of(Handfast.builder(server).build(), purchase).run();
   }
 
   static void charge(SagaCall<Order> call) {

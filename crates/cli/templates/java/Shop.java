@@ -33,7 +33,7 @@ public class Shop {
   static final String SAVE_RETURN = "INSERT INTO returns VALUES (?) ON CONFLICT DO NOTHING";
   static final String SERVER =
       System.getenv().getOrDefault("HANDFAST_SERVER", "http://127.0.0.1:7400");
-  static final Handfast hf = Handfast.builder(SERVER).edition(2027).build();
+  static final Handfast hf = Handfast.builder(SERVER).build();
 
   public record Order(String card, Long amount, String item, String address) {}
 
@@ -43,7 +43,6 @@ public class Shop {
 
   static Saga<Order> checkout(Database database) {
     var checkout = Saga.of("checkout", 1, Order.class).deadline(Duration.ofDays(1));
-    checkout.edition(2027);
     checkout
         .transaction(
             "reserve",

@@ -27,7 +27,7 @@ class Order:
     address: str
 
 
-checkout = Saga("checkout", version=1, edition=2027, input=Order, deadline="1d")
+checkout = Saga("checkout", version=1, input=Order, deadline="1d")
 
 
 @checkout.transaction
@@ -65,7 +65,7 @@ def reject(gid: str, db: psycopg.Connection) -> None:
 
 
 connect = partial(psycopg.connect, os.environ["DATABASE"])
-app, hf = Flask(__name__), Handfast(edition=2027)
+app, hf = Flask(__name__), Handfast()
 
 
 def refuse(status: int, cause: str) -> NoReturn:

@@ -14,7 +14,7 @@ class Order:
     address: str
 
 
-purchase = Saga("purchase", version=1, edition=2027, input=Order, deadline="1d")
+purchase = Saga("purchase", version=1, input=Order, deadline="1d")
 
 
 @purchase.external
@@ -72,4 +72,4 @@ def revert(key: str, line: str) -> None:
 
 
 if __name__ == "__main__":
-    Handfast(edition=2027).worker(purchase).run()
+    Handfast().worker(purchase).run()

@@ -13,7 +13,7 @@ const PUT_BACK = "UPDATE stock SET free = free + 1 WHERE item = $1";
 const FIND = "SELECT 1 FROM stock WHERE item = $1";
 const SAVE_RETURN = "INSERT INTO returns VALUES ($1) ON CONFLICT DO NOTHING";
 
-const hf = new Handfast(undefined, { edition: 2027 });
+const hf = new Handfast();
 const pool = new pg.Pool({ connectionString: process.env.DATABASE }).on("error", console.error);
 const Order = z.object({
   card: z.string().min(1),
@@ -24,7 +24,6 @@ const Order = z.object({
 
 const checkout = saga("checkout", {
   version: 1,
-  edition: 2027,
   input: Order,
   deadline: "1d",
   pool,

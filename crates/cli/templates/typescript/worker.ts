@@ -14,7 +14,6 @@ const Order = z.object({
 
 const purchase = saga("purchase", {
   version: 1,
-  edition: 2027,
   input: Order,
   deadline: "1d",
 })
@@ -55,4 +54,4 @@ function revert(key: string, line: string): void {
   inEffect.set(key, false);
 }
 
-await new Handfast(undefined, { edition: 2027 }).worker(purchase).run();
+await new Handfast().worker(purchase).run();

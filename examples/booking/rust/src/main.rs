@@ -24,7 +24,7 @@ async fn main() -> Result<(), Error> {
     let program = program.ok_or(USAGE)?;
 
     let node = variable("HANDFAST_SERVER")?;
-    let hf = Handfast::builder(&node).edition(2027).fail_fast(true).build()?;
+    let hf = Handfast::builder(&node).fail_fast(true).build()?;
     let pool = PgPool::connect(&variable("BOOKING_DATABASE")?).await?;
     let saga = saga::declare(&pool, CardProvider::new(variable("BOOKING_PROVIDER")?));
 

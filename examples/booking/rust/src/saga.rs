@@ -23,7 +23,6 @@ pub struct Booking {
 
 pub fn declare(pool: &PgPool, provider: CardProvider) -> Saga<Booking> {
     let mut saga = Saga::<Booking>::new("booking", 1)
-        .edition(2027)
         .input_schema(booking_schema())
         // One run at a time has the seat, so nobody pays for a seat that another customer gets.
         .lock("seat/{{input.seat}}")

@@ -8,7 +8,7 @@ import { z } from "zod";
 import { booking } from "./saga.js";
 import { pool, setting } from "./settings.js";
 
-const hf = new Handfast(undefined, { edition: 2027, failFast: true });
+const hf = new Handfast(undefined, { failFast: true });
 const app = express();
 
 // The handler is safe to run again, so it may run after a failure, and while the node is down.

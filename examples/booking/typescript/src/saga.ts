@@ -15,7 +15,6 @@ const BookingInput = z.object({
 
 export const booking = saga("booking", {
   version: 1,
-  edition: 2027,
   input: BookingInput,
   pool,
   // One run at a time has the seat, so nobody pays for a seat that another customer gets.

@@ -5,7 +5,7 @@ import { Handfast } from "handfast";
 import { booking } from "./saga.js";
 import { pool } from "./settings.js";
 
-const hf = new Handfast(undefined, { edition: 2027 });
+const hf = new Handfast();
 
 const freeSeats = hf.events.projector(pool, {
   name: "free_seats",

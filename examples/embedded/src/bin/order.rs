@@ -36,11 +36,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let [_, directory, gid, amount] = &std::env::args().collect::<Vec<_>>()[..] else {
         return Err("usage: order DIRECTORY ID AMOUNT".into());
     };
-    let mut saga = Saga::new("order", 1).edition(2027);
+    let mut saga = Saga::new("order", 1);
     let parcel = saga.external("reserve", reserve).undo(release).output();
     saga.external("charge", charge);
 
-    let node = Node::open(Settings::directory(directory).edition(2027)).await?;
+    let node = Node::open(Settings::directory(directory)).await?;
     let hf = node.client();
     let worker = hf.worker().saga(&saga).start().await?;
     let outcome = saga.run(&hf, gid.as_str(), &Order { amount: amount.parse()? }).await?;

@@ -45,7 +45,7 @@ type Call = handfast.SagaCall[Order]
 
 var (
 	server   = cmp.Or(os.Getenv("HANDFAST_SERVER"), "http://127.0.0.1:7400")
-	hf       = must(handfast.New(handfast.Config{URL: server, Edition: 2027}))
+	hf       = must(handfast.New(handfast.Config{URL: server}))
 	pool     = must(sql.Open("pgx", os.Getenv("DATABASE")))
 	database = handfast.SQL(pool)
 	checkout = newCheckout()
@@ -53,7 +53,7 @@ var (
 
 func newCheckout() *handfast.Saga[Order] {
 	saga := handfast.NewSaga[Order](handfast.SagaConfig{
-		Name: "checkout", Version: 1, Edition: 2027, Deadline: 24 * time.Hour,
+		Name: "checkout", Version: 1, Deadline: 24 * time.Hour,
 	})
 	handfast.TransactionStep(saga, database, handfast.Branch{Name: "reserve"}, reserve, release)
 	handfast.WorkerStep(saga, handfast.Branch{Name: "charge"}, charge, refund)

@@ -25,14 +25,14 @@ type Call = handfast.SagaCall[Order]
 
 func main() {
 	purchase := handfast.NewSaga[Order](handfast.SagaConfig{
-		Name: "purchase", Version: 1, Edition: 2027, Deadline: 24 * time.Hour,
+		Name: "purchase", Version: 1, Deadline: 24 * time.Hour,
 	})
 	handfast.WorkerStep(purchase, handfast.Branch{Name: "charge"}, charge, refund)
 	handfast.WorkerStep(purchase, handfast.Branch{Name: "reserve"}, reserve, release)
 	handfast.WorkerStep(purchase, handfast.Branch{Name: "book"}, book, cancel)
 
 	server := cmp.Or(os.Getenv("HANDFAST_SERVER"), "http://127.0.0.1:7400")
-	hf, err := handfast.New(handfast.Config{URL: server, Edition: 2027})
+	hf, err := handfast.New(handfast.Config{URL: server})
 	if err != nil {
 		log.Fatal(err)
 	}

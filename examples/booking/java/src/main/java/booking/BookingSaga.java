@@ -25,7 +25,6 @@ class BookingSaga {
     Database db = Database.of(source);
     Saga<Input> saga =
         Saga.of("booking", 1, Input.class)
-            .edition(2027)
             // One run at a time has the seat, so nobody pays for a seat that another customer gets.
             .locks(Template.of("seat/{{input.seat}}"))
             .releaseLocks(ReleaseLocks.BEFORE_DELIVERIES)
