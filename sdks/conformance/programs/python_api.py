@@ -83,8 +83,6 @@ def http() -> Any:
 def client(timeout_ms: int, token: str | Path | None = None, **options: Any) -> Any:
     kind = handfast.AsyncHandfast if IS_ASYNC else handfast.Handfast
     url, token = os.environ["HANDFAST_URL"], token or os.environ["HANDFAST_TOKEN"]
-    if edition := os.environ.get("HANDFAST_TEST_EDITION"):
-        options["edition"] = int(edition)
     return kind(url, token=token, timeout=timeout_ms / 1000, **options)
 
 

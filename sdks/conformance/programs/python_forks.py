@@ -5,7 +5,7 @@ import os
 import socket
 import sys
 
-VARIABLES = ["HANDFAST_URL", "HANDFAST_TOKEN", "HANDFAST_TEST_EDITION"]
+VARIABLES = ["HANDFAST_URL", "HANDFAST_TOKEN"]
 
 
 def become_a_copy() -> None:

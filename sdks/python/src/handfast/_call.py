@@ -132,6 +132,8 @@ class Call:
     traceparent: str | None = field(default=None, compare=False)
     """With `tracestate`, the W3C trace context of the run's caller."""
     tracestate: str | None = field(default=None, compare=False)
+    _step_key: str = field(default="", repr=False, compare=False)
+    """The `key` of a saga's function. The stored version decides its form, not the source."""
 
     def __post_init__(self) -> None:
         if self.kind not in _KINDS:
@@ -140,13 +142,25 @@ class Call:
             object.__setattr__(self, "branch", LOCAL)
         checked_name("handfast-transaction", self.gid)
         checked_name("handfast-branch", self.branch)
+        if not self._step_key:
+            is_plain = self.key.startswith(f"{self.branch}/")
+            object.__setattr__(self, "_step_key", self._plain_key if is_plain else self.uuid_key)
         if not self.key:
             object.__setattr__(self, "key", f"{self.gid}/{self.branch}/{self.kind}")
 
     @property
+    def _plain_key(self) -> str:
+        return f"{self.gid}/{self.branch}"
+
+    @property
+    def _has_plain_key(self) -> bool:
+        """Whether its run is of a version that is stored without an edition."""
+        return self._step_key == self._plain_key
+
+    @property
     def uuid_key(self) -> str:
         """A UUID for the branch. Unlike `key`, a do and its undo have the same."""
-        digest = hashlib.sha256(f"{self.gid}/{self.branch}".encode()).digest()
+        digest = hashlib.sha256(self._plain_key.encode()).digest()
         return str(uuid.UUID(bytes=digest[:16], version=4))
 
     @property
@@ -180,7 +194,7 @@ class Call:
         """The call as JSON text, to store it with a job."""
         fields = {**vars(self), "body": self.body.decode()}
         # An older process may take the job, and its `loads` refuses further fields.
-        del fields["traceparent"], fields["tracestate"]
+        del fields["traceparent"], fields["tracestate"], fields["_step_key"]
         return json.dumps(fields)
 
     @classmethod

@@ -20,7 +20,7 @@ from ._blocks.retry import retry
 from ._client import waiting_runs
 from ._client.async_client import AsyncHandfast
 from ._client.run_list import RunList
-from ._edition import defaults_of
+from ._edition import check_edition
 from ._fields.keywords import check_attempts
 from ._fields.labels import Labels
 from ._io import BlockingIo, block, block_until_cancelled
@@ -56,15 +56,14 @@ class Handfast(BlockingClient):
     a call is retried while no node answers. A transaction that does not commit raises `Aborted`
     or `Unknown`. A `token` that is a `Path` is read for each request.
 
-    A new program sets `edition=2027`. It turns on `literal_strings` for requests and
-    `start_without_node`, lets workers remove old rows of the barrier, and lets the idempotency
-    middleware respond to `LockHeld` and `Busy`. An explicit option wins over it.
+    In a request, `{{` in a plain string is text, and only a `Template` is a template, unless
+    `literal_strings` is false.
 
-    With `literal_strings`, `{{` in a plain string is text, and only a `Template` is a template.
+    Unless `start_without_node` is false, a worker's `start`, `Steps.register` and a group's
+    `create` return although the node is down, and finish in the background.
 
-    With `start_without_node`, a worker's `start`, `Steps.register` and a group's `create` return
-    although the node is down, and finish in the background. With `fail_fast`, a call raises
-    `Unreachable` at once while no address takes connections; commits and aborts are still retried.
+    With `fail_fast`, a call raises `Unreachable` at once while no address takes connections;
+    commits and aborts are still retried.
     """
 
     def __init__(
@@ -76,12 +75,12 @@ class Handfast(BlockingClient):
         timeout: float = 10,
         edition: int | None = None,
         literal_strings: bool | None = None,
-        start_without_node: bool | None = None,
+        start_without_node: bool = True,
         fail_fast: bool = False,
     ) -> None:
-        defaults = defaults_of(edition)
+        check_edition(edition)
         self._link = link_to(BlockingIo, url, token, ca_file, timeout)
-        self._link.set_options(defaults, literal_strings, start_without_node, fail_fast)
+        self._link.set_options(literal_strings, start_without_node, fail_fast)
         self._leases = Leases(self._link)
 
     def transaction(
@@ -208,7 +207,7 @@ class Handfast(BlockingClient):
         """Stores a saga's definition. Applying the same one again changes nothing.
 
         Its plain strings are templates, as in a file, unless this call or else the client has
-        `literal_strings=True`. The client's edition does not count.
+        `literal_strings=True`.
         """
         return block(outcome.apply_saga(self._link, definition, reason, literal_strings))
 

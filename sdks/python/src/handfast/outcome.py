@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar, cast, overload
 
 from . import json, wire
+from ._edition import KEYS_FROM_NODE
 from ._fields import keywords
 from ._fields.durations import delay_field, seconds_of
 from ._fields.labels import with_label_texts
@@ -450,4 +451,5 @@ async def apply_saga(
     body = DefinitionStrings(is_literal).saga(definition)
     body["branches"] = [exact(branch) for branch in body["branches"]]
     path = f"/v1/sagas/{escape(definition['name'])}"
-    return cast(wire.Saga, await link.json("PUT", path, body, headers=because(reason)))
+    headers = {**because(reason), **KEYS_FROM_NODE}
+    return cast(wire.Saga, await link.json("PUT", path, body, headers=headers))

@@ -26,7 +26,7 @@ def handfast_settings() -> Mapping[str, object]:
 
 @pytest.fixture
 def handfast_options() -> Mapping[str, Any]:
-    """The client's keywords, such as `edition`."""
+    """The client's keywords, such as `timeout`."""
     return {}
 
 
@@ -51,16 +51,11 @@ def hf(handfast_node: Node, handfast_options: Mapping[str, Any]) -> Iterator[Han
 def handfast_sagas(
     handfast_resources: Mapping[str, str],
     handfast_settings: Mapping[str, object],
-    handfast_options: Mapping[str, Any],
 ) -> Iterator[Callable[..., SagaTest]]:
-    """Takes sagas or your `Steps`, and a worker's keywords, and serves them on a new node.
-
-    Its client has the keyword `edition`, or else that of `handfast_options`.
-    """
-    edition = {"edition": handfast_options.get("edition")}
+    """Takes sagas or your `Steps`, and a worker's keywords, and serves them on a new node."""
     with ExitStack() as stack:
         yield lambda *served, **options: stack.enter_context(
-            SagaTest(served, handfast_resources, handfast_settings, **edition | options)
+            SagaTest(served, handfast_resources, handfast_settings, **options)
         )
 
 

@@ -10,7 +10,7 @@ from datetime import timedelta
 from typing import Any, Generic, Optional, ParamSpec, Protocol, TypeVar, cast, overload
 
 from . import _types, json, wire
-from ._edition import defaults_of
+from ._edition import EDITION, check_edition
 from ._fields import durations, keywords, starts
 from ._fields.templates import DefinitionStrings
 from ._link.node_calls import present
@@ -163,9 +163,9 @@ class Saga(Adds[None]):
     """One version of a saga, whose branches run in the order in which they are declared.
 
     A function takes what it needs by the names of its parameters: `input`, `db`, `key`, `gid`,
-    `uuid_key`, `call`, `item`, `index`, `reason`, and the output of any earlier branch. Its
-    decorator takes `name`, `timeout`, `database`, `on_exhausted`, and the options of `step` or
-    `deliver`.
+    `call`, `item`, `index`, `reason`, and the output of any earlier branch. Its decorator takes
+    `name`, `timeout`, `database`, `on_exhausted`, and the options of `step` or `deliver`.
+    A step that needs no undo says so with `compensation="none"` or `"easy"`.
     With `concurrency`, one worker runs the function at most so many times at once. For a limit
     over all workers, use `limit={"concurrency": 3, "rate": "5/s"}`, with either field or both.
     Unless the function is external, `isolation` is the level of its transaction and of its undo's:
@@ -200,9 +200,7 @@ class Saga(Adds[None]):
         With `resource`, the node's name for this application, they run behind a route at `prefix`.
         `input` is a type. Further keywords are fields of the definition, such as `locks`.
 
-        A new saga has `edition=2027`: `on_exhausted` is then `"pause"`, `key` is a UUID, and a
-        condition or template whose meaning would need a guess is refused.
-        With `on_exhausted="pause"`, a step that has used up its retries waits for an operator.
+        A step that has used up its retries waits for an operator, unless `on_exhausted="abort"`.
         With `release_locks="before_deliveries"`, a failing delivery keeps no lock.
         `labels` let you find runs; a `Template` there can read `input` and `gid`.
         With `queue={"key": Template("{{input.tenant}}"), "concurrency": 5}`, only so many runs of
@@ -210,11 +208,11 @@ class Saga(Adds[None]):
         """
         if not _NAME.fullmatch(name):
             raise ValueError("a saga's name is 1 to 64 letters, digits and . _ -")
-        named = ["edition", "resource", "workers", "prefix", "on_exhausted", "release_locks"]
+        named = ["resource", "workers", "prefix", "on_exhausted", "release_locks"]
         keywords.check(fields, keywords.OF_SAGA, f"the saga `{name}`", named)
         if type(version) is not int or version < 1:
             raise ValueError("`version` is a whole number from 1")
-        self._defaults = defaults_of(edition)
+        check_edition(edition)
         if not _PREFIX.fullmatch(prefix):
             raise ValueError("`prefix` is a path such as /handfast/sagas")
         if resource is not None and workers is not None:
@@ -230,7 +228,7 @@ class Saga(Adds[None]):
         self.resource = (workers or "workers") if resource is None else resource
         self._input = Any if input is None else input
         self._fields = present(input=values.node_schema(schema), deadline=deadline, **fields)
-        self._fields |= present(edition=edition)
+        self._fields["edition"] = EDITION
         if labels:
             self._fields["labels"] = dict(labels)
         if queue is not None:
@@ -296,18 +294,21 @@ class Saga(Adds[None]):
     def definition(self) -> wire.SagaDefinition:
         """The definition as the API takes it. Its strings are templates.
 
-        With an edition, raises `ValueError` if a condition cannot tell a function's `None` from a
-        step that has not run. The node does not know what a function returns.
+        Raises `ValueError` if a condition cannot tell a function's `None` from a step that has not
+        run. The node does not know what a function returns.
         """
+        definition = self._unchecked_definition()
+        for step in self._steps.values():
+            if cause := step._functions["do"].unclear_null_test(definition["branches"]):
+                raise ValueError(f"in `{self}`, {cause}")
+        return definition
+
+    def _unchecked_definition(self) -> wire.SagaDefinition:
+        """For a version that is stored already, perhaps under the rules of an earlier release."""
         whole = {"name": self.name, "version": self.version, **self._fields}
         whole = DefinitionStrings(True).saga(cast(Any, {**whole, "branches": self._branches}))
         whole["branches"] = [exact(branch) for branch in whole["branches"]]
-        definition = cast(wire.SagaDefinition, json.loads(json.dumps(whole)))
-        if not self._defaults.guesses_output_for_none:
-            for step in self._steps.values():
-                if cause := step._functions["do"].unclear_null_test(definition["branches"]):
-                    raise ValueError(f"`{self}` has an edition, so nothing is guessed: {cause}")
-        return definition
+        return cast(wire.SagaDefinition, json.loads(json.dumps(whole)))
 
     def _check_not_sealed(self, declared: str) -> None:
         """A later branch or undo would be missing from the stored definition, and never run."""
@@ -327,7 +328,8 @@ class Saga(Adds[None]):
         """The definition that earlier SDKs have stored for the same code, if that is another."""
         if self._library_schema == self._fields.get("input"):
             return None
-        return cast(wire.SagaDefinition, {**self.definition(), "input": self._library_schema})
+        earlier = {**self._unchecked_definition(), "input": self._library_schema}
+        return cast(wire.SagaDefinition, earlier)
 
     def _declare(
         self,
@@ -376,8 +378,7 @@ class Saga(Adds[None]):
                 options["retry"] = self._retry(options.get("retry") or {})
             self.step(name, self.resource, call, **options)
         step._saga, step._branch, self._steps[name] = self, self._branches[-1], step
-        step._functions["do"].saga_branches = lambda: self.definition()["branches"]
-        step._functions["do"].guesses_output_for_none = self._defaults.guesses_output_for_none
+        step._functions["do"].saga_branches = lambda: self._unchecked_definition()["branches"]
         step._functions["do"].pauses = step._branch["kind"] == "step" and self._pauses(name)
         if not is_after_abort and not self._follows_a_function(step._branch):
             step._functions["do"].input_schema = self._fields.get("input")
@@ -391,8 +392,7 @@ class Saga(Adds[None]):
     def _pauses(self, name: str) -> bool:
         defaults = self._fields.get("defaults", {})
         own = defaults.get("steps", {}).get(name, {})
-        of_saga = defaults.get("on_exhausted") or self._defaults.on_exhausted
-        return bool(own.get("on_exhausted", of_saga) == "pause")
+        return bool(own.get("on_exhausted", defaults.get("on_exhausted")) != "abort")
 
     def _call_of(self, name: str, version: int) -> str:
         """How the calls of a version begin if it is served in the same place as this one."""
@@ -416,9 +416,8 @@ class Saga(Adds[None]):
 
     def _sources(self, has_items: bool, is_after_abort: bool, has_if: bool) -> dict[str, Source]:
         """What the next function can take."""
-        names = ["db", "gid", "call", *["item", "index"] * has_items]
+        names = ["db", "key", "gid", "call", *["item", "index"] * has_items]
         sources = {"input": Source(self._input)} | {name: Source() for name in names}
-        sources["key"] = Source(is_uuid_key=self._defaults.has_uuid_keys)
         sources["uuid_key"] = Source(is_uuid_key=True)
         if is_after_abort:
             sources["reason"] = Source()

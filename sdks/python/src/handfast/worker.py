@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import enum
 import math
 from collections.abc import Callable, Sequence
 from typing import Any, TypedDict
@@ -27,12 +26,6 @@ _THREADS = 32
 _TASKS = 64
 
 
-class _Unset(enum.Enum):
-    """Stands for the edition's default where `None` means "off"."""
-
-    UNSET = enum.auto()
-
-
 class Options(TypedDict, total=False):
     """The keywords of `hf.worker`."""
 
@@ -51,8 +44,8 @@ class Options(TypedDict, total=False):
     remove_barrier_rows_after: Duration | None
     """How long after a run's end the barrier keeps its steps' rows and outputs. For ever if `None`.
 
-    It must be at most half of the node's `retention_ms`. The default is 3 days if the client has an
-    edition, and otherwise `None`.
+    It must be at most half of the node's `retention_ms`, and longer than the age of any backup of
+    the node that you may restore.
     """
 
 
@@ -68,7 +61,7 @@ class _Base:
         context: Callable[[], Any] | None = None,
         health_address: str | None = None,
         around_call: CallHook | None = None,
-        remove_barrier_rows_after: Duration | _Unset | None = _Unset.UNSET,
+        remove_barrier_rows_after: Duration | None = None,
         **unknown: object,
     ) -> None:
         if unknown:
@@ -80,12 +73,9 @@ class _Base:
         seconds = math.inf if grace is None else durations.to_seconds(grace, "grace")
         address = None if health_address is None else health.parse_address(health_address)
         own_link, old_rows = link.blocking_copy(), None
-        is_default = remove_barrier_rows_after is _Unset.UNSET
-        if remove_barrier_rows_after is _Unset.UNSET:
-            remove_barrier_rows_after = link.defaults.remove_barrier_rows_after_seconds
         if remove_barrier_rows_after is not None:
             after = durations.to_seconds(remove_barrier_rows_after, "remove_barrier_rows_after")
-            old_rows = OldRows(own_link, self._functions, after, is_default=is_default)
+            old_rows = OldRows(own_link, self._functions, after)
         self._dispatcher = Dispatcher(
             own_link, self._functions, concurrency, seconds, address, old_rows
         )
@@ -118,9 +108,9 @@ class Worker(_Base):
     def start(self) -> None:
         """Installs the barrier, stores the definitions as `Steps.register` does, and begins.
 
-        Raises `Unreachable` if no node answers within the client's `timeout`. With the client's
-        `start_without_node`, it returns instead, and the worker connects in the background. A later
-        refusal ends the worker: it is logged, `is_healthy` turns false, and `stop` raises it.
+        If the node is down, the worker connects in the background. A later refusal ends the worker:
+        it is logged, `is_healthy` turns false, and `stop` raises it. If the client has
+        `start_without_node=False`, this raises `Unreachable` after the client's `timeout` instead.
         """
         self._dispatcher.start(None, waits_for_node=False)
 

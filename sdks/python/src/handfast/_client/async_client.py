@@ -17,7 +17,7 @@ from .._blocks.open_transaction import Sessions
 from .._blocks.outbox import OpenOutbox
 from .._blocks.recorded_block import RecordedBlock, RecordedOutbox
 from .._blocks.retry import retry
-from .._edition import defaults_of
+from .._edition import check_edition
 from .._fields.keywords import check_attempts
 from .._fields.labels import Labels
 from .._io import AsyncIo
@@ -57,12 +57,12 @@ class AsyncHandfast(AsyncClient):
         timeout: float = 10,
         edition: int | None = None,
         literal_strings: bool | None = None,
-        start_without_node: bool | None = None,
+        start_without_node: bool = True,
         fail_fast: bool = False,
     ) -> None:
-        defaults = defaults_of(edition)
+        check_edition(edition)
         self._link = link_to(AsyncIo, url, token, ca_file, timeout)
-        self._link.set_options(defaults, literal_strings, start_without_node, fail_fast)
+        self._link.set_options(literal_strings, start_without_node, fail_fast)
         self._leases = Leases(self._link)
 
     def transaction(

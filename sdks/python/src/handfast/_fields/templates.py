@@ -104,8 +104,7 @@ class Strings:
         if not self._is_literal:
             _warn(
                 f"a plain string in `{place}` contains `{{{{`, so the node reads it as a template: "
-                "create the client with `edition=2027` or `literal_strings=True`, and write "
-                " `Template(…)`"
+                "remove `literal_strings=False` from the client, and write `Template(…)`"
             )
 
     def _is_text(self, text: str) -> bool:

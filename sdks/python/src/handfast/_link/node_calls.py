@@ -23,7 +23,6 @@ from urllib.parse import quote
 import httpx
 
 from .. import cancellation, json, wire
-from .._edition import RELEASED, Defaults
 from .._io import AsyncIo, Backoff, BlockingIo, Fault, Flow, Io, ReceivedResponse, Request
 from .._lean_http import LeanRequest
 from ..errors import HandfastError, NotHandfast, Unknown, Unreachable, error_of
@@ -150,7 +149,7 @@ class Link:
         self.bases = bases
         self.timeout = timeout
         self.at = 0
-        self.set_options(RELEASED, None, None, False)
+        self.set_options(literal_strings=None, start_without_node=True, fail_fast=False)
         # By the names that the log gives them.
         self.deferred: dict[str, Deferred] = {}
         self._outage = Outage(len(bases))
@@ -163,20 +162,11 @@ class Link:
         self._silences = [0] * len(bases)
 
     def set_options(
-        self,
-        defaults: Defaults,
-        literal_strings: bool | None,
-        start_without_node: bool | None,
-        fail_fast: bool,
+        self, literal_strings: bool | None, start_without_node: bool, fail_fast: bool
     ) -> None:
-        """An option that is `None` is left to the edition."""
-        self.defaults = defaults
+        self.literal_strings = literal_strings is None or literal_strings
+        # A definition often comes from a file, whose strings are templates.
         self.literal_strings_in_definitions = bool(literal_strings)
-        if literal_strings is None:
-            literal_strings = defaults.literal_strings
-        if start_without_node is None:
-            start_without_node = defaults.start_without_node
-        self.literal_strings = literal_strings
         self.start_without_node = start_without_node
         self.fail_fast = fail_fast
 

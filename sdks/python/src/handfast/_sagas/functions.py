@@ -63,7 +63,6 @@ class Function:
         self.is_external = False
         self.pauses = False
         """Whether it is the do of a step that waits for an operator when its retries are over."""
-        self.guesses_output_for_none = True
         self.input_schema: _types.Schema | None = None
         """Set if no other function may have checked the input before this one."""
         self.saga_branches: Callable[[], Any] | None = None
@@ -152,7 +151,7 @@ class Function:
                 f"`{self.name}` has returned LATER, which a function of a saga cannot do: return "
                 "an output, and let the saga `wait` for a signal that the job sends when it ends"
             )
-        if result is None and self._instead_of_null:
+        if result is None and call._has_plain_key and self._instead_of_null:
             return self._instead_of_null
         place = f"the result of {self.name}"
         if call.kind == "undo" or self.is_delivery:
@@ -174,10 +173,6 @@ class Function:
         if self._warned_subjects.setdefault(subject, token) is token:
             _log.warning("%s", message)
 
-    def warn_of_null_tests(self, branches: Any) -> None:
-        if self.guesses_output_for_none and (cause := self.unclear_null_test(branches)):
-            self._warn_once("null", cause)
-
     def unclear_null_test(self, branches: Any) -> str | None:
         """Cause and cure, if a condition cannot tell a result of `None` from a step not run."""
         name = self.name
@@ -185,12 +180,11 @@ class Function:
             return None
         if any(one["name"] == name and "for_each" in one for one in branches):
             return None
+        # None is a value, so null is clear once the step is known to be done.
+        if nothing.output_for(name, branches) is None:
+            return None
         tests = [text for branch in branches for text in nothing.null_tests(name, branch)]
-        if _types.names_none(self.returns) or not self.guesses_output_for_none:
-            # None is a value here, so null is clear once the step is known to be done.
-            may_be_left_out = nothing.output_for(name, branches) is not None
-            tests = [text for text in tests if may_be_left_out and f"ran({name})" not in text]
-        if not tests:
+        if all(f"ran({name})" in text for text in tests):
             return None
         return (
             f"a condition compares `{name}` with null, and `{name}` may return None. To test "
@@ -220,15 +214,11 @@ class Function:
 
     @cached_property
     def _instead_of_null(self) -> bytes | None:
-        if self.saga_branches is None or not self.guesses_output_for_none:
-            return None
-        branches = self.saga_branches()
-        # A route can serve a saga that another process has registered.
-        self.warn_of_null_tests(branches)
+        """The conditions of a version that is stored without an edition may rely on it."""
         # With a type such as `Row | None`, None is a value of its own.
-        if self.returns not in (Any, type(None)):
+        if self.saga_branches is None or self.returns not in (Any, type(None)):
             return None
-        output = nothing.output_for(self.name, branches)
+        output = nothing.output_for(self.name, self.saga_branches())
         if output == nothing.MARK and self.returns is Any and nothing.returns_values(self.work):
             return None
         return None if output is None else json.dumps(output).encode()
@@ -239,7 +229,7 @@ class Function:
         own_output = json.loads(output) if output else body.pop("output", None)
         stored = {**body.get("outputs", {}), "output": own_output}
         given = {name: nothing.unmarked(one) for name, one in stored.items()} | body
-        given |= {"db": db, "key": f"{call.gid}/{call.branch}", "gid": call.gid, "call": call}
+        given |= {"db": db, "key": call._step_key, "gid": call.gid, "call": call}
         given |= {name: call.uuid_key for name in self._hints if self._sources[name].is_uuid_key}
         # A run with input that only Python refuses ends at its first function.
         if self.input_schema is not None:

@@ -6,7 +6,8 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, cast
 
-from .. import _edition, wire
+from .. import wire
+from .._edition import KEYS_FROM_NODE
 from .._fields.event_ids import has_generated_id
 from .._fields.starts import started_saga
 from .._link.node_calls import Link, escape, present
@@ -32,26 +33,17 @@ class _Match(NamedTuple):
     stored: wire.SagaDefinition
 
 
-def log_missing_editions(link: Link, sagas: Sequence[Saga]) -> None:
-    """Apart from `register`, which is repeated while the node is down."""
-    if sagas:
-        _edition.log_if_missing({str(saga): saga._defaults for saga in sagas}, link.defaults)
-
-
 async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> list[OpenRuns]:
     """Checks first, so that a process that does not start has stored nothing."""
     if not sagas:
         raise RuntimeError("no saga is mounted: call `mount` first")
     for saga in sagas:
         saga._seal("registered")
-        branches = saga.definition()["branches"]
-        for step in saga._steps.values():
-            step._functions["do"].warn_of_null_tests(branches)
     lines: list[wire.SagaLine] = await link.json("GET", "/v1/sagas")
     stored = {(line["name"], version) for line in lines for version in line["versions"]}
     resources: list[wire.Resource] = await link.json("GET", "/v1/resources")
     known = {resource["name"] for resource in resources}
-    to_store: list[Saga] = []
+    to_store: list[tuple[Saga, wire.SagaDefinition]] = []
     changed_limits: list[tuple[Saga, wire.SagaDefinition]] = []
     for saga in sagas:
         is_stored = (saga.name, saga.version) in stored
@@ -59,7 +51,7 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
         _check_resources(saga, known, is_certain=not (is_stored and link.has_token))
         match = await _match_stored(link, saga) if is_stored else None
         if match is None:
-            to_store.append(saga)
+            to_store.append((saga, saga.definition()))
         elif _limits_in(match.sent) != _limits_in(match.stored):
             changed_limits.append((saga, match.sent))
     missing: list[OpenRuns] = []
@@ -77,8 +69,8 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
         raise MissingHandlers(missing)
     for runs in elsewhere:
         _log.warning("%s; other instances must serve them", runs)
-    for saga in to_store:
-        await _store(link, saga, saga.definition())
+    for saga, definition in to_store:
+        await _store(link, saga, definition)
     for saga, definition in changed_limits:
         await _store_limits(link, saga, definition)
     return elsewhere
@@ -149,11 +141,11 @@ async def _compare(link: Link, saga: Saga, changes: Mapping[str, Any]) -> _Match
 
     async def send(definition: wire.SagaDefinition) -> _Match:
         sent = cast(wire.SagaDefinition, {**definition, **changes})
-        stored: wire.Saga = await link.json("POST", path, sent)
+        stored: wire.Saga = await link.json("POST", path, sent, headers=KEYS_FROM_NODE)
         return _Match(sent, stored["definition"])
 
     try:
-        return await send(saga.definition())
+        return await send(saga._unchecked_definition())
     except BadRequest as error:
         if error.code != "saga_version_taken" or not (earlier := saga._earlier_definition()):
             raise
@@ -199,7 +191,7 @@ async def _with_stored_event_ids(link: Link, saga: Saga) -> list[wire.Branch] | 
     if not places:
         return None
     stored = (await _stored(link, saga.name, saga.version))["branches"]
-    branches = saga.definition()["branches"]
+    branches = saga._unchecked_definition()["branches"]
     try:
         for branch, event in places:
             branches[branch]["events"][event]["id"] = stored[branch]["events"][event]["id"]
@@ -210,7 +202,8 @@ async def _with_stored_event_ids(link: Link, saga: Saga) -> list[wire.Branch] | 
 
 async def _store(link: Link, saga: Saga, definition: wire.SagaDefinition) -> None:
     path = f"/v1/sagas/{escape(saga.name)}"
-    stored: wire.Saga = await link.json("PUT", path, definition, headers=saga._headers())
+    headers = saga._headers() | KEYS_FROM_NODE
+    stored: wire.Saga = await link.json("PUT", path, definition, headers=headers)
     for finding in stored.get("findings", []):
         branch = f", branch `{finding['branch']}`" if "branch" in finding else ""
         cure = f" (better: {finding['better']})" if "better" in finding else ""

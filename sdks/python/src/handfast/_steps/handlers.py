@@ -92,7 +92,6 @@ class BaseSteps:
         self._verifier = _verifier_of(secret)
         self._sagas: dict[str, Saga] = {}
         self._deferred_registration: Deferred | None = None
-        self._has_registered = False
         # Adding a listener is not safe while other threads run queries.
         watch_other_connections(database)
 
@@ -148,8 +147,8 @@ class BaseSteps:
         `MissingHandlers` if open runs need a version that is not mounted, unless `ignore` has
         it as `order@1` or `order`. Open runs of later versions are only logged and returned.
 
-        If the client has `start_without_node` and the node is down, it returns an empty list, and
-        goes on in the background. A refusal is then logged as an error, and ends `is_healthy`.
+        If the node is down, it returns an empty list and goes on in the background, unless the
+        client has `start_without_node=False`. A refusal is then logged, and ends `is_healthy`.
         """
         return block(self._register(hf._link, ignore))
 
@@ -165,9 +164,6 @@ class BaseSteps:
 
     async def _register(self, link: Link, ignore: Sequence[str]) -> list[OpenRuns]:
         sagas = [*self._sagas.values()]
-        if not self._has_registered:
-            self._has_registered = True
-            deployment.log_missing_editions(link, sagas)
         task = f"the registration of {', '.join(f'`{saga}`' for saga in sagas)}"
         register = functools.partial(deployment.register, sagas=sagas, ignore=ignore)
         elsewhere = await start_up.now_or_later(link, task, register)

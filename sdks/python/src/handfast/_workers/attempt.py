@@ -43,6 +43,10 @@ class Attempt:
 
     def call(self) -> Call:
         fields, fence = self.fields, self.headers.get("handfast-fence")
+        if not (key := fields.get("key")):
+            raise RuntimeError(
+                "the call has no `key`, because the node is older than this SDK: upgrade the node"
+            )
         return Call(
             fields["gid"],
             fields["branch"],
@@ -53,6 +57,7 @@ class Attempt:
             keep_ms=_keep_ms([*self.headers.items()]),
             traceparent=self.headers.get("traceparent"),
             tracestate=self.headers.get("tracestate"),
+            _step_key=key,
         )
 
     def report(self) -> Result:

@@ -83,7 +83,6 @@ class Dispatcher:
             if self.was_started:
                 raise RuntimeError("a worker starts only once: make another with `hf.worker`")
             self.was_started = True
-        deployment.log_missing_editions(self._link, self._functions.sagas)
         self._polls = Polls(self._link, self._functions.sagas, self._concurrency)
         self._executor = Executor(self._functions, loop, self._end_attempt)
         try:

@@ -115,6 +115,7 @@ class Functions:
             async with contextlib.AsyncExitStack() as stack:
                 served = self._served[_key(attempt)]
                 attempt.function = served.function
+                call = attempt.call()
                 if "opentelemetry.trace" in sys.modules:
                     stack.enter_context(_in_trace(attempt))
                 if served.function.is_async:
@@ -125,7 +126,7 @@ class Functions:
                     await _enter(stack, self._context())
                 attempt.has_external_effect = served.function.is_external
                 run = self._run_transaction if served.has_barrier else self._run_external
-                return await run(served, attempt.call())
+                return await run(served, call)
             raise RuntimeError("the worker's `context` has suppressed the function's error")
         except GeneratorExit:
             raise

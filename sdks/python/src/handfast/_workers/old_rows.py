@@ -12,7 +12,6 @@ from typing import Any
 from .. import wire
 from .._io import block
 from .._link.node_calls import Link, escape
-from ..errors import BadRequest
 from .executor import Executor
 from .functions import Functions
 
@@ -28,14 +27,10 @@ _SECONDS_AFTER_FAILURE_MAX = 60.0
 
 
 class OldRows:
-    """`after` is the time in seconds for which rows outlive their run.
+    """`after` is the time in seconds for which rows outlive their run."""
 
-    `is_default` says that it comes from the edition, so that no node has to allow it.
-    """
-
-    def __init__(self, link: Link, functions: Functions, after: float, *, is_default: bool) -> None:
+    def __init__(self, link: Link, functions: Functions, after: float) -> None:
         self._link, self._functions, self._after = link, functions, after
-        self._is_default = is_default
         self.is_stopped = threading.Event()
 
     def keep_removing(self, executor: Executor) -> None:
@@ -46,10 +41,6 @@ class OldRows:
                 try:
                     self._remove_ended(executor, source)
                 except Exception as error:
-                    is_too_long = isinstance(error, BadRequest) and error.code == "bad_time"
-                    if is_too_long and self._is_default:
-                        _log.info("the barrier's old rows stay: %s", error)
-                        return
                     if not self.is_stopped.is_set():
                         _log.warning("the barrier's old rows are not removed: %s", error)
                     pause = min(pause, _SECONDS_AFTER_FAILURE_MAX)

@@ -63,7 +63,7 @@ class Keys:
         link: Link,
         service: str,
         rules: Sequence[Rule],
-        handle_errors: bool | None = None,
+        handle_errors: bool = True,
         user: Callable[[Any], object] | None = None,
         exempt: Sequence[str] = (),
     ) -> None:
@@ -79,9 +79,7 @@ class Keys:
         self._lost: set[str] = set()
         # The first warning takes it for good.
         self._no_user_warning = threading.Lock()
-        self.handles_errors = (
-            link.defaults.handle_errors if handle_errors is None else handle_errors
-        )
+        self.handles_errors = handle_errors
         if self.handles_errors:
             watch_frameworks()
 

@@ -33,7 +33,7 @@ class WsgiMiddleware:
     `tenant/id`. The function must not read the body. The routes in `exempt`, such as
     `"POST /login"`, pass untouched.
 
-    With `handle_errors`, which the client's edition turns on, a `LockHeld` or `Busy` that the
+    With `handle_errors`, a `LockHeld` or `Busy` that the
     application does not handle gets 409 or 429, so that a retry under the same key can work.
     """
 
@@ -46,7 +46,7 @@ class WsgiMiddleware:
         *,
         user: Callable[[Environ], UserId] | None = None,
         exempt: Sequence[str] = (),
-        handle_errors: bool | None = None,
+        handle_errors: bool = True,
     ) -> None:
         self._app, self._keys = app, Keys(hf._link, service, rules, handle_errors, user, exempt)
 

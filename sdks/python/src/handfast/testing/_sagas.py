@@ -86,8 +86,7 @@ class _Route:
 class SagaTest:
     """Serves sagas on a node of its own: in workers, or as they are mounted with `Steps`.
 
-    `hf` is a client of that node, with the `edition`, or else with `literal_strings`. `calls` has
-    the names of the functions that were called.
+    `hf` is a client of that node. `calls` has the names of the functions that were called.
     `resources` and `settings` are those of `Node`, and further keywords those of `hf.worker`.
     """
 
@@ -117,9 +116,7 @@ class SagaTest:
             for route in routes:
                 addresses |= route.serve(stack, loop)
             self.node: Node = stack.enter_context(Node(addresses, settings))
-            literal = True if edition is None else None
-            client = Handfast(self.node.url, edition=edition, literal_strings=literal)
-            self.hf = stack.enter_context(client)
+            self.hf = stack.enter_context(Handfast(self.node.url, edition=edition))
             for route in routes:
                 route.steps.register(self.hf)
             options.setdefault("grace", 0)
