@@ -5,7 +5,6 @@ from collections.abc import Callable
 
 # The longest wait for anything, in seconds. It only turns a hang into a failure.
 PATIENCE = 60
-EDITION = 2027
 TOKEN = "conformance-token-0123456789"
 SCOPED_TOKEN = "conformance-scoped-0123456789"
 WRITE_TOKEN = "conformance-write-0123456789"

@@ -1,6 +1,9 @@
 """A program that serves sagas in code, and the branches that scenarios declare."""
 
-from dataclasses import dataclass
+import hashlib
+import hmac
+import time
+from dataclasses import dataclass, replace
 from typing import Any
 
 from . import SECRET, eventually
@@ -8,7 +11,7 @@ from .databases import Database
 from .functions import Functions, Json
 from .node import Node
 from .program import Program
-from .relay import Relay
+from .relay import Relay, Request
 
 HOUR_MS = 3_600_000
 ORDER = {"note": "{{gid}} :-{{", "count": 2, "price": "12345678901234567890.10", "lines": []}
@@ -16,6 +19,9 @@ PAID = {"name": "paid", "kind": "wait", "signal": "payment", "within_ms": HOUR_M
 ABORT = {"name": "never", "kind": "wait", "require": "input.count < 0"}
 QUICK = {"retry": {"first_ms": 10}, "undo_retry": {"first_ms": 10}}
 ONCE = QUICK | {"retry": {"attempts": 1}}
+TWICE = QUICK | {"retry": {"attempts": 2, "first_ms": 10}}
+ABORTS = {"on_exhausted": "abort"}
+NO_UNDO = {"undo": False, "compensation": "none"}
 
 
 def step(name: str, **fields: object) -> Json:
@@ -24,6 +30,17 @@ def step(name: str, **fields: object) -> Json:
 
 def external(name: str, **fields: object) -> Json:
     return step(name, function="external", **fields)
+
+
+def with_body(call: Request, body: bytes) -> Request:
+    """The node's call with another body, signed again."""
+    now = str(int(time.time()))
+    names = ["transaction", "branch", "call", "attempt"]
+    headers = [call.headers[f"handfast-{name}"] for name in names]
+    lines = [now, call.method, call.path, *headers, hashlib.sha256(body).hexdigest()]
+    code = hmac.digest(SECRET.encode(), "\n".join(lines).encode(), "sha256").hex()
+    signature = {"handfast-signature": f"t={now},v1={code}"}
+    return replace(call, body=body, headers=call.headers | signature)
 
 
 @dataclass

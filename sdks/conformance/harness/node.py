@@ -43,7 +43,8 @@ class Node:
             if name in outboxes:
                 lines.append("outbox = true")
         config = directory / "handfast.toml"
-        config.write_text("\n".join(lines))
+        self._settings = "\n".join(lines)
+        config.write_text(self._settings)
         node = testing.Node(config=config, directory=directory, env={}, timeout=PATIENCE)
         self.url, self.start, self.kill = node.url, node.start, node.kill
         self.pause, self.resume = node.pause, node.resume
@@ -55,9 +56,27 @@ class Node:
             verify=False,
         )
 
-    def advance(self, by_ms: int) -> None:
-        """Skips time, for every transaction of this node."""
-        self.http.post("/v1/clock:advance", json={"by_ms": by_ms}).raise_for_status()
+    def restart_with(self, settings: str) -> None:
+        """These take the place of the settings of an earlier call."""
+        self.kill()
+        (self.directory / "handfast.toml").write_text(f"{self._settings}\n{settings}")
+        self.start()
+
+    def advance(self, by_ms: int) -> int:
+        """Skips time, for every transaction of this node. Returns the node's time."""
+        response = self.http.post("/v1/clock:advance", json={"by_ms": by_ms})
+        return response.raise_for_status().json()["now_ms"]
+
+    def hours_to_next_attempt(self, gid: str) -> int:
+        """Returns once a branch waits for its next attempt."""
+
+        def look() -> list[int]:
+            shown = self.show(gid)
+            assert shown["outcome"] == "unknown" and not shown.get("stuck"), shown
+            return [at for one in shown["branches"] if (at := one.get("next_attempt_at_ms"))]
+
+        [at_ms] = eventually(look)
+        return round((at_ms - self.advance(1)) / 3_600_000)
 
     def show(self, gid: str) -> Any:
         """The transaction, or the problem if there is none."""
@@ -71,6 +90,36 @@ class Node:
             return shown.get("state") in ("committed", "aborted", "mixed") and shown
 
         return eventually(look)
+
+    def halted(self, gid: str) -> Any:
+        """The transaction, once it has ended or needs an operator."""
+
+        def look() -> Any:
+            shown = self.show(gid)
+            is_over = shown.get("state") in ("committed", "aborted", "mixed")
+            return (is_over or shown.get("stuck")) and shown
+
+        return eventually(look)
+
+    def pauses_at(self, gid: str, branch: str) -> None:
+        """Returns once the run is paused there. It must not have begun to abort."""
+        shown = self.halted(gid)
+        stuck = [one["name"] for one in shown["branches"] if one["state"] == "stuck"]
+        assert (shown["outcome"], stuck) == ("unknown", [branch]), shown
+
+    def command(self, gid: str, verb: str, **body: object) -> None:
+        response = self.http.post(f"/v1/transactions/{gid}:{verb}", json=body)
+        assert response.is_success, response.text
+
+    def store(self, definition: dict[str, Any]) -> None:
+        response = self.http.put(f"/v1/sagas/{definition['name']}", json=definition)
+        assert response.is_success, response.text
+
+    def begin(self, saga: str, gid: str, **fields: object) -> None:
+        """Starts a run of a stored saga, which may abort at once."""
+        body = {"gid": gid, "wait": "none", **fields}
+        response = self.http.post(f"/v1/sagas/{saga}:run", json=body)
+        assert response.json().get("gid") == gid, response.text
 
     def waits_at(self, gid: str, branch: str) -> None:
         """Returns once the run waits there for a signal or a time."""

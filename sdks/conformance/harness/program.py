@@ -4,14 +4,15 @@ import functools
 import json
 import os
 import queue
+import re
 import signal
 import subprocess
 import threading
 from decimal import Decimal
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
-from . import EDITION, PATIENCE, TOKEN
+from . import PATIENCE, TOKEN
 from .forks import Copy, Original
 
 ROOT = Path(__file__).parents[3]
@@ -19,26 +20,12 @@ INHERITED = ["PATH", "PYTHONPYCACHEPREFIX", "NODE_COMPILE_CACHE"]
 LANGUAGES: dict[str, Any] = json.loads((ROOT / "sdks/conformance/languages.json").read_text())
 if chosen := os.environ.get("HANDFAST_TEST_LANGUAGES"):
     LANGUAGES = {language: LANGUAGES[language] for language in chosen.split(",")}
-FORCED_EDITION = os.environ.get("HANDFAST_TEST_EDITION")
-if FORCED_EDITION and FORCED_EDITION not in (str(EDITION), "none"):
-    raise ValueError(f"HANDFAST_TEST_EDITION is `{FORCED_EDITION}`: write `{EDITION}` or `none`")
-
-Edition = int | Literal["usual"] | None
 
 
-def usual_edition(language: str) -> int | None:
-    """The edition of a language's clients and sagas, in scenarios that do not choose one."""
-    if FORCED_EDITION:
-        return None if FORCED_EDITION == "none" else EDITION
-    return LANGUAGES[language].get("edition")
-
-
-def with_edition(saga: dict[str, Any], edition: int | None) -> dict[str, Any]:
-    """A saga that has the field `edition`, also as `None`, has chosen for itself."""
-    if edition and "edition" not in saga:
-        # Scenarios abort runs by letting a step fail.
-        saga = {"edition": edition, "on_exhausted": "abort"} | saga
-    return {name: value for name, value in saga.items() if (name, value) != ("edition", None)}
+def exact_json(value: object) -> str:
+    """Writes a `Decimal` as a number with all its digits."""
+    text = json.dumps(value, default=lambda number: f"<digits {number}>")
+    return re.sub(r'"<digits ([-.\d]+)>"', r"\1", text)
 
 
 def launch_settings(language: str) -> tuple[list[str], dict[str, str]]:
@@ -54,12 +41,8 @@ def original(language: str) -> Original:
     return Original(command, ROOT, variables)
 
 
-def launch(
-    language: str, urls: str, token: str, edition: int | None
-) -> subprocess.Popen[bytes] | Copy:
+def launch(language: str, urls: str, token: str) -> subprocess.Popen[bytes] | Copy:
     own = {"HANDFAST_URL": urls, "HANDFAST_TOKEN": token}
-    if edition:
-        own["HANDFAST_TEST_EDITION"] = str(edition)
     if LANGUAGES[language].get("forks"):
         return original(language).fork(*own.values())
     command, variables = launch_settings(language)
@@ -69,11 +52,8 @@ def launch(
 
 
 class Program:
-    def __init__(
-        self, language: str, urls: str, token: str = TOKEN, edition: Edition = "usual"
-    ) -> None:
-        self.edition = usual_edition(language) if edition == "usual" else edition
-        self.process = launch(language, urls, token, self.edition)
+    def __init__(self, language: str, urls: str, token: str = TOKEN) -> None:
+        self.process = launch(language, urls, token)
         self.lines: queue.Queue[bytes | None] = queue.Queue()
         self.listener = threading.Thread(target=self.listen, daemon=True)
         self.listener.start()
@@ -100,9 +80,7 @@ class Program:
         return json.loads(line, parse_float=Decimal)
 
     def send(self, op: str, **fields: Any) -> None:
-        if "sagas" in fields:
-            fields["sagas"] = [with_edition(saga, self.edition) for saga in fields["sagas"]]
-        self.write(json.dumps({"op": op, **fields}))
+        self.write(exact_json({"op": op, **fields}))
 
     def run(self, op: str, **fields: object) -> Any:
         self.send(op, **fields)

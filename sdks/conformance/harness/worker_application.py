@@ -6,19 +6,17 @@ from . import PATIENCE
 from .application import ORDER
 from .functions import Functions, Json
 from .node import Node
-from .program import Edition, Program
+from .program import Program
 from .workers import worker_saga
 
 
 class WorkerApplication:
     """Scenarios use it one after another, because starting a program takes longest of all."""
 
-    def __init__(
-        self, language: str, node: Node, functions: Functions, edition: Edition = "usual"
-    ) -> None:
+    def __init__(self, language: str, node: Node, functions: Functions) -> None:
         self.node, self.functions = node, functions
         self._language = language
-        self.program = Program(language, node.url, edition=edition)
+        self.program = Program(language, node.url)
         self._is_working = False
 
     def declare(self, name: str, database_url: str, *branches: Json, **fields: object) -> None:
@@ -45,7 +43,7 @@ class WorkerApplication:
 
     def replace_program(self) -> None:
         self.program.kill()
-        self.program = Program(self._language, self.node.url, edition=self.program.edition)
+        self.program = Program(self._language, self.node.url)
         self._is_working = False
 
     def gid(self, name: object) -> str:

@@ -9,7 +9,7 @@ from .application import HOUR_MS, ORDER, QUICK, external, step
 from .databases import Database
 from .functions import Json
 from .leases import Call, Leases
-from .program import FORCED_EDITION, LANGUAGES, Program
+from .program import LANGUAGES, Program
 from .provider import CHARGE, THANKS, Provider, Stop
 from .topology import LEASE, Topology
 
@@ -70,9 +70,7 @@ class Crew:
     def programs(self) -> list[Program]:
         for language in self._languages:
             if language not in self._programs:
-                # Workers share a version only if their definitions are equal.
-                edition = "usual" if FORCED_EDITION else None
-                self._programs[language] = Program(language, self._urls, edition=edition)
+                self._programs[language] = Program(language, self._urls)
         return list(self._programs.values())
 
     def work(self, sagas: list[list[Json]], **fields: object) -> None:

@@ -27,8 +27,8 @@ def pytest_collection_modifyitems(items):
     def exists(item):
         if together := item.get_closest_marker("together"):
             return any(together.args[0] in it["covers"] for it in LANGUAGES.values())
-        part = item.get_closest_marker("part")
-        return not part or part.args[0] in LANGUAGES[item.callspec.params["language"]]["covers"]
+        parts = [part.args[0] for part in item.iter_markers("part")]
+        return all(it in LANGUAGES[item.callspec.params["language"]]["covers"] for it in parts)
 
     items[:] = [item for item in items if exists(item) and is_in_this_round(item)]
 
@@ -71,7 +71,7 @@ def service(any_service):
 
 @pytest.fixture(scope="session")
 def node(tmp_path_factory, ledger, shop, any_service):
-    resources = {"ledger": ledger.node_url, "shop": shop.node_url}
+    resources = {"ledger": ledger.node_url, "shop": shop.node_url, "workers": "worker:"}
     resources["service"] = f"service+{any_service.url}"
     node = Node(tmp_path_factory.mktemp("node"), resources)
     yield node
@@ -111,6 +111,24 @@ def program(language, node):
     program = Program(language, node.url)
     yield program
     program.kill()
+
+
+@pytest.fixture(scope="session")
+def any_watched(language, node):
+    relay = Relay()
+    relay.target = node.url
+    program = Program(language, relay.url)
+    yield program, relay
+    program.kill()
+    relay.close()
+
+
+@pytest.fixture
+def watched(any_watched):
+    """A shared program, and the relay that stands between it and the node."""
+    _, relay = any_watched
+    relay.rule, relay.requests = relay.forward, []
+    return any_watched
 
 
 @pytest.fixture(scope="session")

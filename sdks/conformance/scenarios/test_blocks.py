@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 from harness import eventually
+from harness.application import PAID
 
 # Longer than any wait of the suite, so that no deadline ends a transaction.
 DEADLINE_MS = 600_000
@@ -27,13 +28,13 @@ def block(name, database, service):
 def run(request, program, block, name, database):
     """Runs actions in either kind of block."""
 
-    def run(*actions):
+    def run(*actions, **more):
         if request.param == "session":
-            return program.run("session", **block(*actions))
+            return program.run("session", **block(*actions), **more)
         fields = {"gid": name, "deadline_ms": DEADLINE_MS, "database": database.url}
         fields |= {"resource": "service", "type": "Begun", "data": {}, "sql": [insert(name, 0)]}
         ask = {"resource": "service", "call": "GET /ask"}
-        return program.run("outbox", **fields, ask=ask, actions=actions)
+        return program.run("outbox", **fields, ask=ask, actions=actions, **more)
 
     return run
 
@@ -53,7 +54,7 @@ def left(name, node, database, service):
 
 
 def joined(action, resource):
-    if action["do"] == "deliver":
+    if action["do"] in ("deliver", "start_saga", "call"):
         return action
     inner = [joined(one, resource) for one in action.get("actions", [])]
     return action | {"join": resource} | ({"actions": inner} if inner else {})
@@ -77,6 +78,22 @@ def deliver(id, **fields):
 
 def savepoint(id, *actions, fail=False):
     return {"id": id, "do": "savepoint", "actions": actions, "fail": fail}
+
+
+def saga_starts(node, name):
+    """Two actions that start a saga which charges. Only the second is explicit."""
+    charge = {"name": "charge", "resource": "service", "kind": "step", "do": "POST /charges"}
+    # The wait keeps a run from ending before its start has a response.
+    branches = [charge | {"undo": "POST /refunds"}, PAID]
+    node.store({"name": name, "version": 1, "deadline": "1d", "branches": branches})
+    inside = {"id": "inside", "do": "start_saga", "saga": name, "gid": f"{name}-inside"}
+    return inside, inside | {"id": "outside", "gid": f"{name}-outside", "outside": True}
+
+
+def assert_only_the_outside_start_charges(node, service, inside, outside):
+    node.waits_at(outside["gid"], "paid")
+    assert node.show(inside["gid"]).get("code") == "no_such_transaction"
+    assert [len(service.of(start["gid"])) for start in (inside, outside)] == [0, 1]
 
 
 def test_a_refused_delivery_aborts_although_its_error_is_caught(run, left):
@@ -145,9 +162,48 @@ def test_a_customers_text_stays_text(program, block, left):
     charge = {"call": "POST /charges", "body": {"id": 7, "card": "4111"}}
     pay = {"name": "pay", "resource": "service", "kind": "step", "do": charge}
     fields = block(deliver("Noted", data=data, templates=templates))
-    ended = program.run("session", **fields, branches=[pay], literal=True)
+    ended = program.run("session", **fields, branches=[pay])
     assert (ended.get("outcome"), ended.get("raised")) == ("committed", []), ended
     assert left() == ("committed", [0], {"Noted": data | {"id": 7, "line": "{{pay.card}} {7"}})
+
+
+def test_plain_strings_are_templates_on_request(program, block, left):
+    charge = {"call": "POST /charges", "body": {"card": "4111"}}
+    pay = {"name": "pay", "resource": "service", "kind": "step", "do": charge}
+    fields = block(deliver("Noted", data={"note": "my {{pay.card}}"}))
+    ended = program.run("session", **fields, branches=[pay], literal=False)
+    assert (ended.get("outcome"), ended.get("raised")) == ("committed", []), ended
+    assert left() == ("committed", [0], {"Noted": {"note": "my 4111"}})
+
+
+@pytest.mark.parametrize("database", ["ledger"], indirect=True)
+def test_a_saga_starts_in_a_block_only_if_it_is_meant_to_outlast_it(run, node, service, name):
+    starts = saga_starts(node, name)
+    ended = run(*starts, fail=True)
+    assert (ended.get("outcome"), ended.get("raised")) == ("aborted", ["inside"]), ended
+    assert_only_the_outside_start_charges(node, service, *starts)
+
+
+@pytest.mark.parametrize("database", ["ledger"], indirect=True)
+def test_a_called_service_starts_a_saga_only_outside(program, block, servers, node, service, name):
+    starts, [url, _] = saga_starts(node, name), servers.values()
+    call = {"id": "call", "do": "call", "url": f"{url}/joined"}
+    call["body"] = {"joins": [], "actions": starts}
+    ended = program.run("session", **block(call), fail=True)
+    assert [response["raised"] for response in ended["responses"]] == [["inside"]], ended
+    assert_only_the_outside_start_charges(node, service, *starts)
+
+
+@pytest.mark.part("unjoined_writes")
+def test_a_write_that_has_not_joined_outlasts_its_block_only_on_request(
+    program, block, left, database, name
+):
+    unjoined = {"database": database.url}
+    read = sql("read", "SELECT count(*) FROM entry") | unjoined
+    writes = [write(name, 1) | unjoined, write(name, 2) | unjoined | {"outside": True}]
+    ended = program.run("session", **block() | {"actions": [read, *writes]}, fail=True)
+    assert ended.get("raised") in ([], ["w1"]), ended
+    assert left() == ("aborted", [2], {})
 
 
 @pytest.mark.parametrize("fail", [True, False])

@@ -1,35 +1,18 @@
 """What counts as the result of a saga's function, and how its attempts are kept apart."""
 
-import hashlib
-import hmac
 import json
-import time
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
 
 import httpx
 import pytest
-from harness import PATIENCE, SECRET, eventually
-from harness.application import ABORT, ONCE, ORDER, QUICK, external, step
+from harness import PATIENCE, eventually
+from harness.application import ABORT, ABORTS, ONCE, ORDER, QUICK, TWICE, external, step, with_body
 
 pytestmark = pytest.mark.part("code_sagas")
-
-TWICE = QUICK | {"retry": {"attempts": 2, "first_ms": 10}}
 
 
 def answer(response):
     return response.status_code, response.headers.get("handfast-answer")
-
-
-def with_body(call, body):
-    """The call with another body, signed again."""
-    body, now = json.dumps(body).encode(), str(int(time.time()))
-    names = ["transaction", "branch", "call", "attempt"]
-    headers = [call.headers[f"handfast-{name}"] for name in names]
-    lines = [now, call.method, call.path, *headers, hashlib.sha256(body).hexdigest()]
-    code = hmac.digest(SECRET.encode(), "\n".join(lines).encode(), "sha256").hex()
-    signature = {"handfast-signature": f"t={now},v1={code}"}
-    return replace(call, body=body, headers=call.headers | signature)
 
 
 @pytest.fixture
@@ -67,7 +50,7 @@ def test_the_framework_s_error_handler_answers_for_no_function(app, functions, r
     functions.on("do", "a", app.write(1))
     functions.on("undo", "a", app.write(-9, fail=True, **error), app.write(-1))
     functions.on("do", "b", {"fail": True, **error})
-    ended = app.play(step("a", **QUICK), external("b", **TWICE))
+    ended = app.play(step("a", **QUICK), external("b", **TWICE, **ABORTS))
     assert (ended["state"], ended["reason"]["code"]) == ("aborted", "step_timeout")
     assert functions.order() == ["do a", "do b", "do b", "undo b", "undo a", "undo a"]
     done, failed = (200, "done"), (500, "failed")
@@ -83,7 +66,7 @@ def test_a_page_in_front_of_the_route_is_no_result(app, node, service, functions
         return httpx.Response(status, json={"back": "soon"}) if count <= 2 else response
 
     service.rule = maintenance
-    saga = app.saga(external("a", **ONCE))
+    saga = app.saga(external("a", **ONCE, **ABORTS))
     if sdk == "starts":
         # As after an upgrade of the SDK: the same version is stored already.
         definition = json.dumps(app.run("code_definition", saga)["definition"], default=float)
@@ -113,7 +96,7 @@ def test_an_external_step_that_refuses_is_undone_first(app, service, functions, 
 def test_the_node_s_undo_completes_a_refusal_whose_undo_has_failed(app, functions):
     functions.on("do", "a", {"refuse": "declined"})
     functions.on("undo", "a", {"fail": True}, {})
-    assert app.play(external("a", **ONCE))["state"] == "aborted"
+    assert app.play(external("a", **ONCE, **ABORTS))["state"] == "aborted"
     assert functions.order() == ["do a", "undo a", "undo a"]
 
 
@@ -123,7 +106,7 @@ def test_an_undo_waits_for_an_attempt_that_has_lost_its_connections(
     def connections():
         return set(ledger.run(f"SELECT pid FROM pg_stat_activity WHERE usename = '{user}'"))
 
-    user, saga = f"{ledger.name}_app", app.saga(external("a", **ONCE))
+    user, saga = f"{ledger.name}_app", app.saga(external("a", **ONCE, **ABORTS))
     functions.on("do", "a", {"pause": functions.pause_url, "output": 7})
     assert app.register(saga) == {"newer": []}
     # Other scenarios still need the connections of their programs.
@@ -177,12 +160,12 @@ def test_an_attempt_is_undone_although_the_next_cannot_read_its_body(app, servic
 
     def spoil_second_do(call):
         if call.headers["handfast-call"] == "do" and functions.calls:
-            call = with_body(call, {"input": ORDER | {"count": "two"}})
+            call = with_body(call, json.dumps({"input": ORDER | {"count": "two"}}).encode())
         return service.forward(call)
 
     service.rule = spoil_second_do
     functions.on("do", "a", {"fail": True})
-    assert app.play(external("a", **TWICE))["state"] == "aborted"
+    assert app.play(external("a", **TWICE, **ABORTS))["state"] == "aborted"
     assert functions.order() == ["do a", "undo a"]
 
 
@@ -198,7 +181,7 @@ def test_an_attempt_that_ends_after_its_undo_is_undone_again(app, service, funct
     functions.on("do", "a", {"pause": functions.pause_url, "output": 7})
     # The node has finished with the step, so only the SDK can repeat this undo.
     functions.on("undo", "a", {"fail": True}, {})
-    assert app.play(external("a", **ONCE))["state"] == "aborted"
+    assert app.play(external("a", **ONCE, **ABORTS))["state"] == "aborted"
     functions.gate.opened.set()
     assert answer(late_response()) == (409, "refused")
     assert [call["output"] for call in functions.of("undo", "a")] == [7, 7]
@@ -225,5 +208,5 @@ def test_a_function_cannot_end_its_transaction(app, functions, database):
 @pytest.mark.parametrize("kind", [step, external])
 def test_the_marker_for_answering_later_is_no_output(app, functions, responses, kind):
     functions.on("do", "a", {"later": True})
-    assert app.play(kind("a", **ONCE))["state"] == "aborted"
+    assert app.play(kind("a", **ONCE, **ABORTS))["state"] == "aborted"
     assert answer(responses[0]) == (500, "failed")

@@ -8,7 +8,18 @@ from decimal import Decimal
 import httpx
 import pytest
 from harness import PATIENCE, WRITE_TOKEN, eventually
-from harness.application import ABORT, HOUR_MS, ONCE, ORDER, PAID, QUICK, external, step
+from harness.application import (
+    ABORT,
+    ABORTS,
+    HOUR_MS,
+    NO_UNDO,
+    ONCE,
+    ORDER,
+    PAID,
+    QUICK,
+    external,
+    step,
+)
 
 pytestmark = pytest.mark.part("code_sagas")
 
@@ -52,17 +63,6 @@ def test_input_of_another_type_starts_no_run(app, node, functions, name):
     assert node.http.get(f"/v1/transactions/{name}").status_code == 404
 
 
-@pytest.mark.parametrize("kind", [step, external])
-def test_a_body_that_does_not_fit_is_refused_at_once(app, node, service, functions, name, kind):
-    app.deploy(app.saga(kind("a")))
-    wrong = ORDER | {"note": "", "count": "two"}
-    call = {"call": f"POST /{name}/{name}/1/a", "body": {"input": wrong}}
-    branch = {"name": "a", "resource": "service", "kind": "step", "do": call}
-    node.http.post("/v1/transactions", json={"gid": name, "branches": [branch]})
-    assert node.ended(name)["reason"]["body"]["code"] == "bad_input"
-    assert (len(service.of(name)), functions.calls) == (1, [])
-
-
 def test_a_wrong_declaration_is_an_error(app):
     for branches in [
         [step("a"), step("a")],
@@ -100,7 +100,7 @@ def test_any_other_error_is_rolled_back_and_retried(app, functions, database):
 def test_only_an_external_step_is_undone_after_its_rollback(app, functions, database):
     functions.on("do", "a", {"fail": True})
     functions.on("undo", "a", {"fail": True}, {})
-    assert app.play(external("a", **ONCE))["state"] == "aborted"
+    assert app.play(external("a", **ONCE, **ABORTS))["state"] == "aborted"
     assert functions.order() == ["do a", "undo a", "undo a"]
     assert functions.calls[-1]["output"] is None
     assert len({call["key"] for call in functions.calls}) == 1
@@ -108,7 +108,7 @@ def test_only_an_external_step_is_undone_after_its_rollback(app, functions, data
     assert late_do.send(app.service.target).status_code == 409
     assert repeated_undo.send(app.service.target).status_code == 200
 
-    second = app.saga(step("a", **ONCE), version=2)
+    second = app.saga(step("a", **ONCE, **ABORTS), version=2)
     app.await_no_open_runs()
     app.deploy(second)
     app.start(second, f"{app.name}-2")
@@ -124,7 +124,7 @@ def test_an_undo_gets_the_output_of_a_lost_response(app, service, functions, kin
 
     service.rule = lose_do
     functions.on("do", "a", {"output": {"id": 2**63 - 1}})
-    assert app.play(kind("a", **ONCE))["state"] == "aborted"
+    assert app.play(kind("a", **ONCE, **ABORTS))["state"] == "aborted"
     assert [call["output"] for call in functions.of("undo", "a")] == [{"id": 2**63 - 1}]
 
 
@@ -187,7 +187,7 @@ def test_a_condition_skips_a_step_and_its_undo(app, functions):
     big = step("big", **{"if": "double(input.price) > 12345678901234567890.09"})
     bigger = step("bigger", **{"if": "double(input.price) > 12345678901234567890.1"})
     functions.on("do", "big", {"output": {}})
-    app.play(big, bigger, step("c", needs=["big", "bigger"], undo=False), ABORT)
+    app.play(big, bigger, step("c", needs=["big", "bigger"], **NO_UNDO), ABORT)
     assert functions.order() == ["do big", "do c", "undo big"]
     assert functions.calls[1]["outputs"] == {"big": {}, "bigger": None}
 
@@ -240,6 +240,7 @@ def test_functions_mix_with_a_foreign_call_and_an_sql_step(app, service, functio
     service.rule = echo_foreign
     functions.on("do", "a", {"output": {"n": 5}})
     foreign = {"name": "foreign", "resource": "service", "kind": "step", "retry": {"call": "9s"}}
+    foreign["compensation"] = "none"
     foreign["do"] = {"call": "POST /foreign", "body": {"n": "{{a.n + 1}}"}}
     row = {"name": "row", "resource": "ledger", "kind": "step"}
     row |= {"do": insert("$2::bigint"), "undo": insert("-$2::bigint")}
@@ -252,7 +253,7 @@ def test_functions_mix_with_a_foreign_call_and_an_sql_step(app, service, functio
 
 
 def test_a_stored_version_cannot_change_and_needs_only_the_role_write(app, node, name):
-    saga, changed = app.saga(step("a"), PAID), app.saga(step("a", undo=False), PAID)
+    saga, changed = app.saga(step("a"), PAID), app.saga(step("a", **NO_UNDO), PAID)
     assert app.register(saga, token=WRITE_TOKEN) == {"error": "forbidden"}
     assert app.register(saga) == app.register(saga, token=WRITE_TOKEN) == {"newer": []}
     taken = {"error": "saga_version_taken"}

@@ -4,7 +4,7 @@ import json
 
 import httpx
 import pytest
-from harness.application import ABORT, external, step
+from harness.application import ABORT, NO_UNDO, external, step
 
 pytestmark = pytest.mark.part("code_sagas")
 
@@ -23,14 +23,15 @@ def test_nothing_is_null_and_empty_values_stay_what_they_are(app, service, funct
     expected = outputs | with_items
     condition = "nothing == null && outside == null && !no && zero == 0 && text == '' && none == []"
     foreign = {"name": "foreign", "resource": "service", "kind": "step", "if": condition}
+    foreign["compensation"] = "none"
     foreign["do"] = {"call": "POST /foreign", "body": {one: f"{{{{{one}}}}}" for one in expected}}
     ended = app.play(
         *map(step, [*EMPTY, "nothing"]),
         external("outside"),
-        step("each", for_each="[1, 2].map(i, string(i))", undo=False),
+        step("each", for_each="[1, 2].map(i, string(i))", **NO_UNDO),
         step("no_items", for_each="input.lines"),
         foreign,
-        step("last", needs=[*expected], undo=False),
+        step("last", needs=[*expected], **NO_UNDO),
         ABORT,
     )
     assert ended["reason"]["code"] == "require_failed"
@@ -45,18 +46,6 @@ def test_nothing_is_null_and_empty_values_stay_what_they_are(app, service, funct
     ]:
         # As text, because Python takes 0 for False.
         assert json.dumps(found, sort_keys=True) == json.dumps(wanted, sort_keys=True)
-
-
-def test_the_mark_for_nothing_is_null_for_functions_only(app, functions):
-    functions.on("do", "card", {"output": {"handfast.nothing": True}})
-    last = step("last", needs=["card"], undo=False, **{"if": "card != null"})
-    # With the edition, the condition would need `ran(card)`.
-    saga = app.saga(step("card", on_refusal="continue"), last, ABORT) | {"edition": None}
-    app.deploy(saga)
-    app.start(saga)
-    app.node.ended(app.name)
-    assert functions.of("do", "last")[0]["outputs"] == {"card": None}
-    assert functions.of("undo", "card")[0]["output"] is None
 
 
 def test_ran_tells_a_step_that_returns_nothing_from_a_refused_or_skipped_one(app, functions):

@@ -26,6 +26,12 @@ def test_data_keeps_all_digits(program, node, name):
     assert program.run("follow", stream=name, count=1) == {"data": [[int(long), Decimal(exact)]]}
 
 
+def test_an_appended_amount_keeps_its_digits(program, name):
+    data = {"amount": Decimal("99999999999999.99")}
+    program.run("append", stream=name, events=[{"id": name, "type": "Paid", "data": data}])
+    assert program.run("follow", stream=name, count=1) == {"data": [data]}
+
+
 def test_a_follower_goes_on_after_a_kill_of_the_node(program, node, name):
     append(node, name, 1)
     program.run_to("event", "follow", stream=name, count=3)

@@ -126,7 +126,6 @@ def test_a_handle_waits_for_a_run_that_has_not_appeared(app, start, network, dat
 def test_an_application_starts_and_takes_orders_while_the_node_is_down(app, node, databases, name):
     ledger, shop = databases.values()
     app.declare(name, ledger.url, external("charge"))
-    app.fields["start_without_node"] = True
     first, second = app.gid("first"), app.gid("second")
     node.kill()
     app.work()

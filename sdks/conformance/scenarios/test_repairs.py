@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 from harness import eventually
-from harness.application import ONCE, PAID, QUICK, external, step
+from harness.application import ONCE, PAID, TWICE, external, step
 from harness.topology import LEASE, Topology
 from harness.ward import Ward
 
@@ -49,8 +49,7 @@ def store_waiting_saga(ward):
 
 def test_deployments_use_no_attempts(ward):
     awaited = ward.start(store_waiting_saga(ward))
-    twice = QUICK | {"retry": {"attempts": 2, "first_ms": 10}}
-    saga = ward.saga("long", external("render", **twice))
+    saga = ward.saga("long", external("render", **TWICE))
     waits = {"await_run": awaited}
     ward.rules["do render"] = lambda gid: waits if len(ward.calls_of(gid)) <= 3 else {}
     for deployment in (1, 2, 3):

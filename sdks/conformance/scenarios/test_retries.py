@@ -5,6 +5,7 @@ import json
 
 import httpx
 import pytest
+from harness import PATIENCE
 from harness.program import LANGUAGES, Program
 
 OPENING = ("POST", "/v1/transactions")
@@ -87,6 +88,12 @@ def test_a_conflict_runs_the_block_again(program, block, tries, ledger, name, at
     assert told(program.run("session", **fields)) == ("committed", 3)
     assert told(program.run("session", **fields)) == ("committed", 0)
     assert (tries(), ledger.entries(name)) == (["aborted", "aborted", "committed"], [1])
+
+
+def test_waiting_for_a_key_follows_its_tries(program, block, ledger, name):
+    assert told(program.run("session", **block(2))) == ("committed", 3)
+    ended = program.run("wait", gid=name, wait_ms=PATIENCE * 1000)
+    assert (ended.get("outcome"), ledger.entries(name)) == ("committed", [1]), ended
 
 
 def test_a_later_caller_continues_after_the_last_attempt(program, block, tries, ledger, name):

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import PATIENCE, eventually
-from harness.application import ONCE, ORDER, PAID, QUICK, external
+from harness.application import ABORTS, ONCE, ORDER, PAID, QUICK, TWICE, external
 from harness.topology import LEASE, Topology
 from harness.ward import Ward
 
@@ -16,8 +16,7 @@ CASES_AT_ONCE = 3
 
 
 def an_input_that_kills_its_worker_fails_only_its_own_run(ward):
-    twice = QUICK | {"retry": {"attempts": 2, "first_ms": 10}}
-    saga = ward.saga("poison", external("parse", **twice))
+    saga = ward.saga("poison", external("parse", **TWICE, **ABORTS))
     healthy = []
 
     def parse(gid):
@@ -44,7 +43,7 @@ def an_input_that_kills_its_worker_fails_only_its_own_run(ward):
 
 
 def a_hung_call_takes_two_places_and_its_blocked_undo_is_stuck(ward):
-    ship = external("ship", timeout="1s", **QUICK)
+    ship = external("ship", timeout="1s", **QUICK, **ABORTS)
     ship["retry"] = {"attempts": 8, "first_ms": 10, "cap_ms": 10}
     saga = ward.saga("hung", external("charge"), ship)
     other = ward.saga("other", external("mail"))

@@ -113,6 +113,16 @@ def test_a_decimal_keeps_its_digits(program, service):
     assert ended["outputs"]["a"]["price"] == Decimal("1234567890.12345678901234567891")
 
 
+def test_an_amount_in_a_request_reaches_the_service_with_its_digits(program, service, name):
+    amount = Decimal("99999999999999.99")
+    body = {"input": "{{input.amount}}", "body": amount}
+    branches = [step(do={"call": "POST /a", "body": body})]
+    fields = {"gid": name, "input": {"amount": amount}, "branches": branches}
+    assert program.run("submit", **fields, literal=False).get("outcome") == "committed"
+    [sent] = service.of(name)
+    assert json.loads(sent.body, parse_float=Decimal) == dict.fromkeys(body, amount)
+
+
 def test_a_saga_runs_once_under_its_gid(start, network, node, service, name):
     saga = {"name": name, "version": 1, "branches": [step(do="POST /{{input.room}}")]}
     node.http.put(f"/v1/sagas/{name}", json=saga).raise_for_status()

@@ -1,4 +1,5 @@
 import time
+from decimal import Decimal
 
 import httpx
 from harness import PATIENCE, eventually
@@ -46,6 +47,13 @@ def test_a_signal_and_a_cancel_count_once_when_answers_are_lost(start, network, 
     assert program.run("signal", gid=name, name="payment", data=data)["status"] == "repeated"
     assert program.run("wait", gid=name, wait_ms=PATIENCE * 1000)["outputs"] == {"paid": data}
     assert program.run("cancel", gid=name, branch="survey")["status"] == "repeated"
+
+
+def test_an_amount_in_a_signal_keeps_its_digits(program, name):
+    data = {"amount": Decimal("99999999999999.99")}
+    program.run("start", gid=name, branches=[PAID])
+    program.run("signal", gid=name, name="payment", data=data)
+    assert program.run("wait", gid=name, wait_ms=PATIENCE * 1000)["outputs"] == {"paid": data}
 
 
 def test_a_signal_after_the_abort_is_too_late(program, node, name):

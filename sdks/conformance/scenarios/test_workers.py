@@ -102,7 +102,7 @@ def test_every_language_makes_the_definition_of_the_contract(language):
         {"name": "thanks", "function": "after_commit", "needs": ["book"]},
     ]
     # A definition needs no node.
-    program = Program(language, "http://127.0.0.1:1", edition=None)
+    program = Program(language, "http://127.0.0.1:1")
     try:
         made = program.run("code_definition", sagas=[worker_saga("order", branches)])
     finally:
@@ -124,6 +124,7 @@ def test_every_language_makes_the_definition_of_the_contract(language):
         thanks | {"do": call("thanks", outputs={"book": "{{book}}"})},
     ]
     fields = {"name": "order", "version": 1, "deadline_ms": 24 * HOUR_MS, "input": INPUT}
+    fields["edition"] = 2027
     assert made == {"definition": fields | {"branches": expected}}
 
 
