@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -24,6 +25,9 @@ const (
 	// It is in `ended_answer` while work runs that could commit by itself, as a procedure in MySQL.
 	unfinishedMark = "unfinished"
 )
+
+var errCaughtConflict = errors.New("handfast: the function has caught a serialization failure " +
+	"or a deadlock, so it is retried: return such an error as it is")
 
 type verdict string
 
@@ -213,6 +217,10 @@ func (d *Database[T]) settleOnce(
 		if result, err = verdictOf(work(l, begunAnswer)); err != nil {
 			return err
 		}
+		// Whatever the work has concluded from that error, another attempt may succeed.
+		if l.guard.HasConflict() {
+			return errCaughtConflict
+		}
 		// The node may have given up on this attempt, and then its next one finds the answer.
 		detached, cancel := conn.Detach(ctx)
 		defer cancel()
@@ -224,10 +232,20 @@ func (d *Database[T]) settleOnce(
 // verdictOf is readVerdict for an answer that the barrier will store.
 func verdictOf(answer []byte, err error) (settled, error) {
 	result, err := readVerdict(answer, err)
-	if err == nil && len(result.answer) > answerBytesMax {
-		err = mistake("the answer has %d bytes, more than %d", len(result.answer), answerBytesMax)
+	if err != nil {
+		return result, err
 	}
-	return result, err
+	if err := checkAnswerLength(result.answer); err != nil {
+		return result, mistake("%w", err)
+	}
+	return result, nil
+}
+
+func checkAnswerLength(answer []byte) error {
+	if len(answer) > answerBytesMax {
+		return fmt.Errorf("the answer has %d bytes, more than %d", len(answer), answerBytesMax)
+	}
+	return nil
 }
 
 func readVerdict(answer []byte, err error) (settled, error) {

@@ -23,9 +23,7 @@ import (
 type Config struct {
 	// URL has the addresses of a node and its standbys, with commas between them.
 	URL string
-	// Edition chooses the defaults that a new program should have. The only one is 2027, which
-	// turns on StartWithoutNode, and gives workers a RemoveBarrierRowsAfter of 3 days. A saga has
-	// its own Edition in [SagaConfig].
+	// Edition has no effect. If it is set, it must be 2027.
 	Edition int
 	// Token is the bearer token, if the node wants one.
 	Token string
@@ -36,10 +34,10 @@ type Config struct {
 	Timeout time.Duration
 	// Transport sends the requests, for example with other certificates or with tracing.
 	Transport http.RoundTripper
-	// StartWithoutNode lets [Worker.Start], [Sagas.Register] and [Group.Create] return nil while
-	// the node is down. They then finish in the background.
+	// StartWithoutNode is the default: [Worker.Start], [Sagas.Register] and [Group.Create] return
+	// nil while the node is down, and finish in the background.
 	StartWithoutNode bool
-	// StartOnlyWithNode turns off the StartWithoutNode of an Edition.
+	// StartOnlyWithNode makes those calls fail while the node is down.
 	StartOnlyWithNode bool
 	// FailFast makes a call fail at once with [ErrUnreachable] while the node is known to be down:
 	// the last attempt at each address got no connection. One call a second checks whether the
@@ -54,10 +52,7 @@ type Client struct {
 	// How the gids begin that the client makes. It is nil until the node has refused one.
 	gidPrefix atomic.Pointer[string]
 	leases    *sessionLeases
-	// It has the name of each saga whose start inside a block has been logged.
-	warnedSagas *sync.Map
 
-	defaults          editionDefaults
 	startsWithoutNode bool
 	// It has the last *setup of each consumer group, by name.
 	groupSetups *sync.Map
@@ -69,16 +64,14 @@ type Client struct {
 
 // New checks the settings. The client connects when it is first used.
 func New(config Config) (*Client, error) {
-	defaults, err := defaultsOf(config.Edition)
+	err := checkEdition(config.Edition)
 	if err != nil {
 		return nil, mistake("%w", err)
 	}
 	if config.StartWithoutNode && config.StartOnlyWithNode {
 		return nil, mistake("StartWithoutNode and StartOnlyWithNode are opposites: remove one")
 	}
-	c := &Client{defaults: defaults, warnedSagas: &sync.Map{}, groupSetups: &sync.Map{}}
-	c.startsWithoutNode = config.StartWithoutNode ||
-		(defaults.startsWithoutNode && !config.StartOnlyWithNode)
+	c := &Client{startsWithoutNode: !config.StartOnlyWithNode, groupSetups: &sync.Map{}}
 	if config.Transport == nil {
 		// The default keeps two connections, and would open one for most concurrent requests.
 		c.ownTransport = &http.Transport{

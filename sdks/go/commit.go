@@ -84,7 +84,7 @@ func (o *opener) outcomeOfCommit(
 	case seen.isCommitting():
 		return Result{GID: o.gid, view: seen.view}, nil
 	case seen.isRunning():
-		seen = o.client.await(ctx, o.gid, 0)
+		seen = o.awaitOwnTry(ctx)
 	case response.Code() == "wrong_state" && !seen.isKnown():
 		seen, _ = o.client.poll(ctx, o.gid, time.Now(), outcome.isKnown)
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"handfast/internal/conn"
+	"handfast/internal/scope"
 	"handfast/internal/sqlconn"
 	"handfast/internal/sqltext"
 	"handfast/internal/transport"
@@ -17,7 +18,9 @@ import (
 // Database is your pool of connections to PostgreSQL, MariaDB or MySQL. Your code sees each of its
 // transactions as a T. Make it once, with [SQL] or the packages handfastpgx and handfastgorm.
 type Database[T any] struct {
-	pool    conn.Pool[T]
+	pool conn.Pool[T]
+	// The application's own pool, from which `pool` takes its connections.
+	source  any
 	dialect atomic.Pointer[conn.Dialect]
 	// Whether a session has needed the server's guard against a commit. To add it later costs a
 	// round trip, so the next sessions begin with it.
@@ -28,10 +31,12 @@ type Database[T any] struct {
 //
 // A query on its transactions reads the whole result before it returns. A statement that was
 // prepared on the pool is refused; prepare it on the transaction.
-func SQL(pool *sql.DB) *Database[*sql.Tx] { return NewDatabase(sqlconn.Pool(pool)) }
+func SQL(pool *sql.DB) *Database[*sql.Tx] { return NewDatabase(pool, sqlconn.Pool(pool)) }
 
 // NewDatabase is for the other packages of this module.
-func NewDatabase[T any](pool conn.Pool[T]) *Database[T] { return &Database[T]{pool: pool} }
+func NewDatabase[T any](source any, pool conn.Pool[T]) *Database[T] {
+	return &Database[T]{pool: pool, source: source}
+}
 
 // Install creates the tables handfast_barrier and handfast_fence, unless they exist.
 func (d *Database[T]) Install(ctx context.Context) error {
@@ -124,6 +129,8 @@ type local[T any] struct {
 	conn    conn.Conn[T]
 	dialect conn.Dialect
 	guard   *conn.Guard
+	// The pool through which the work must not write, or nil.
+	source any
 }
 
 // inLocal commits if work returns nil, even if the context is done by then. If the database does
@@ -147,7 +154,7 @@ func (d *Database[T]) inLocalAt(
 			conn.ReleaseAfter(ctx, taken, dialect, "ROLLBACK")
 		}
 	}()
-	l := &local[T]{taken, dialect, conn.NewGuard(taken, dialect)}
+	l := &local[T]{taken, dialect, conn.NewGuard(taken, dialect), d.source}
 	if err := conn.Send(ctx, taken, dialect, level.beginStatements(dialect)...); err != nil {
 		return err
 	}
@@ -170,6 +177,8 @@ func (d *Database[T]) inLocalAt(
 
 // use gives the transaction to the application's work, once.
 func (l *local[T]) use(ctx context.Context, work func(context.Context, T) error) error {
+	ctx, inside := scope.EnterLocal(ctx, l.source)
+	defer inside.Leave()
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
 		// After a failure, this stops the statements of the work's other goroutines.
@@ -184,16 +193,22 @@ func (l *local[T]) use(ctx context.Context, work func(context.Context, T) error)
 	if _, isRefusal := errors.AsType[*refusal](err); err != nil && !isRefusal && err != ErrLater {
 		return err
 	}
-	// Neither a result nor a refusal counts if the database has ended the transaction.
-	return cmp.Or(l.guard.Seal(), err)
+	// Neither a result nor a refusal counts if the transaction has ended, or lacks a write.
+	return cmp.Or(l.guard.Seal(), inside.Failure(), err)
 }
 
 // Fenced runs work in a local transaction, unless the database has seen a newer token of the lock:
 // then the error matches [ErrFencedOff]. It commits if work returns nil. If the database does not
 // confirm the commit, the error is an [*UnknownError].
+//
+// It commits by itself. So in a block, or in another transaction of this Database, it needs the
+// context from [OutsideTransaction].
 func (d *Database[T]) Fenced(
 	ctx context.Context, fence Fence, work func(ctx context.Context, db T) error,
 ) error {
+	if err := scope.CheckWrite(ctx, d.source); err != nil {
+		return err
+	}
 	return d.inLocal(ctx, func(l *local[T]) error {
 		if err := l.enterFence(ctx, fence); err != nil {
 			return err

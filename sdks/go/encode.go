@@ -34,7 +34,7 @@ var onlyFor = map[string]string{
 // which the node reads templates, and `definition` one in which it does so only for a saga.
 type encoder struct {
 	isDefinition bool
-	// In an append outside a transaction, the node reads no templates, and keeps all digits.
+	// In an append outside a transaction, the node reads no templates.
 	isPlainAppend bool
 	// Whether statements are those of a call, and not of a branch that prepares.
 	isInCall bool
@@ -146,7 +146,10 @@ func shortForm(fields object, name string) any {
 
 // milliseconds rounds up, because 0 would mean the default.
 func milliseconds(duration time.Duration) int64 {
-	return int64((duration + time.Millisecond - 1) / time.Millisecond)
+	if duration%time.Millisecond > 0 {
+		return duration.Milliseconds() + 1
+	}
+	return duration.Milliseconds()
 }
 
 func (e encoder) statement(statement Statement) (any, error) {
@@ -225,7 +228,7 @@ func plainArgument(arg any) (any, error) {
 		// The node would read {"output": …} as a template.
 		return nil, errors.New("it is a JSON object or array: send its text")
 	case json.Number:
-		if isRounded(typed) {
+		if isLongNumber(typed) {
 			return string(typed), nil
 		}
 	}
@@ -277,10 +280,6 @@ func rewrite(tree any, hasTemplates bool) (_ any, err error) {
 			return escapeBraces(typed), nil
 		}
 		return source, nil
-	case json.Number:
-		if isRounded(typed) {
-			return nil, errors.New("the node would round this number: send it as a string")
-		}
 	case []any:
 		for at, item := range typed {
 			if typed[at], err = rewrite(item, hasTemplates); err != nil {
@@ -297,8 +296,23 @@ func rewrite(tree any, hasTemplates bool) (_ any, err error) {
 	return tree, nil
 }
 
-// isRounded reports whether a number is neither a 64-bit integer nor a floating-point number.
-func isRounded(number json.Number) bool {
+// hasLongNumber reports whether isLongNumber holds for any number in a JSON text.
+func hasLongNumber(text []byte) bool {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	for {
+		token, err := decoder.Token()
+		if err != nil {
+			return false
+		}
+		if number, ok := token.(json.Number); ok && isLongNumber(number) {
+			return true
+		}
+	}
+}
+
+// isLongNumber reports whether a number is neither a 64-bit integer nor a floating-point number.
+func isLongNumber(number json.Number) bool {
 	if _, err := number.Int64(); err == nil {
 		return false
 	}

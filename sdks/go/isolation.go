@@ -14,9 +14,6 @@ import (
 // the step.
 const conflictTriesMax = 5
 
-var errRefusedAfterConflict = errors.New("handfast: the function has refused after a " +
-	"serialization failure or a deadlock, so it is retried: return such an error as it is")
-
 // isolationLevel is as in [Branch]. If it is empty, the connection's default applies.
 type isolationLevel string
 
@@ -54,14 +51,11 @@ func (d *Database[T]) settleIsolated(
 	}
 	backoff := transport.Backoff{Next: 10 * time.Millisecond}
 	for try := 1; ; try++ {
-		// The function may hide the database's error, or take it for a reason to refuse.
+		// The function may hide the database's error in one of its own.
 		hasConflict := false
 		watched := func(l *local[T], own []byte) ([]byte, error) {
 			answer, err := work(l, own)
 			hasConflict = l.guard.HasConflict()
-			if _, isRefusal := errors.AsType[*refusal](err); isRefusal && hasConflict {
-				return nil, errRefusedAfterConflict
-			}
 			return answer, err
 		}
 		result, err := d.settleOnce(ctx, level, call, watched)

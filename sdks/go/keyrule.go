@@ -38,12 +38,14 @@ type KeyRule struct {
 	KeyRequired, CallerRequired bool
 	// User returns the id of the request's authenticated user, or "" if there is none. That id
 	// alone then tells callers apart, so a retry with a renewed token gets the stored response. It
-	// must verify the credentials, because a replay skips the handler. The User of the rule without
-	// a Route is also that of each rule that has neither a User nor a Caller.
+	// must verify the credentials, because a replay skips the handler.
 	// The id must be unique across tenants, as in "tenant/id".
 	User func(*http.Request) string
 	// Caller has the headers that identify the caller, or single cookies such as "cookie:session".
-	// If it is nil, they are Authorization and Cookie.
+	// With {"nobody"}, all requests share one set of keys. If User returns no id, Caller counts,
+	// or the header Authorization if Caller is nil.
+	//
+	// A rule with neither a User nor a Caller has those of the rule without a Route.
 	Caller []string
 	// Headers must have the same values in a retry.
 	Headers []string
@@ -80,38 +82,36 @@ type keyRule struct {
 	route keys.Route
 }
 
-// checkKeyRules returns the rules, and after them the default rule.
+// checkKeyRules returns the rules, of which the last matches every request.
 func checkKeyRules(given []KeyRule) ([]*keyRule, error) {
 	var rules []*keyRule
-	var commonUser func(*http.Request) string
+	var common KeyRule
 	if at := slices.IndexFunc(given, func(one KeyRule) bool { return one.Route == "" }); at >= 0 {
-		commonUser = given[at].User
+		common = given[at]
 	}
 	for _, one := range given {
 		exemptionErr := one.checkExemption()
-		// A rule that forgot the User would let a retry with a renewed token run again.
-		if one.User == nil && one.Caller == nil {
-			one.User = commonUser
-		}
-		rule := &keyRule{KeyRule: one.withDefaults()}
+		rule := &keyRule{KeyRule: one.withCallerOf(common).withDefaults()}
 		var err error
 		if rule.route, err = keys.ParseRoute(rule.Route); err != nil {
 			err = fmt.Errorf("its Route: %w", err)
 		} else if slices.ContainsFunc(rules, rule.isHiddenBy) {
 			err = errors.New("it never applies, because an earlier rule does: change the order")
 		}
-		if err = cmp.Or(err, exemptionErr, rule.checkNames(), rule.checkChoices()); err != nil {
+		err = cmp.Or(err, exemptionErr, rule.checkNames(), rule.checkChoices(), rule.checkCaller())
+		if err != nil {
 			return nil, mistake("the KeyRule for `%s`: %w", cmp.Or(rule.Route, "all routes"), err)
 		}
 		rules = append(rules, rule)
 	}
-	return append(rules, &keyRule{KeyRule: KeyRule{}.withDefaults()}), nil
+	if len(rules) == 0 || rules[len(rules)-1].Route != "" {
+		return nil, mistake("any request can have an idempotency key, so the middleware must "+
+			"know its caller: add a last KeyRule without a Route, and %s", callerCures)
+	}
+	return rules, nil
 }
 
 func (r KeyRule) withDefaults() KeyRule {
-	if r.Caller == nil {
-		r.Caller = []string{"authorization", "cookie"}
-	}
 	r.KeyHeader = cmp.Or(r.KeyHeader, "Idempotency-Key")
 	r.Wait = cmp.Or(r.Wait, 30*time.Second)
 	r.IfRunning = cmp.Or(r.IfRunning, "refuse")
@@ -126,24 +126,6 @@ func (r KeyRule) checkExemption() error {
 		return errors.New("it is Exempt, so no other field but Route has an effect: remove them")
 	}
 	return nil
-}
-
-// callerOf returns the digest of the request's sender, or nothing if that is not known.
-func (r *keyRule) callerOf(request *http.Request) (digest string, isUser bool) {
-	if r.User != nil {
-		if id := r.User(request); id != "" {
-			return keys.User(id), true
-		}
-	}
-	return keys.Caller(request, r.Caller), false
-}
-
-// callerSources names what identifies a caller, for an error.
-func (r *keyRule) callerSources() []string {
-	if r.User == nil {
-		return r.Caller
-	}
-	return append([]string{"an authenticated user"}, r.Caller...)
 }
 
 func (r *keyRule) isHiddenBy(earlier *keyRule) bool { return earlier.route.Covers(r.route) }
@@ -178,8 +160,6 @@ func (r *keyRule) checkChoices() error {
 		}
 	}
 	switch {
-	case r.CallerRequired && len(r.Caller) == 0 && r.User == nil:
-		return errors.New("CallerRequired needs a header in Caller, or a User")
 	case r.IfRunning != "refuse" && r.IfRunning != "accept":
 		return fmt.Errorf("IfRunning is `%s`: use refuse or accept", r.IfRunning)
 	case r.IfUnknown != "refuse" && r.IfUnknown != "run":

@@ -152,7 +152,7 @@ func (r *KeyRun) checkpoint(ctx context.Context, name string, result any) error 
 	}
 	// The node would round a long number, and after an error a later run would repeat the work.
 	_, isText := textInResult(text)
-	if _, err := exactTree(text, false); err != nil || isText {
+	if isText || hasLongNumber(text) {
 		text, _ = json.Marshal(object{resultAsText: string(text)})
 	}
 	request := transport.Request{Method: "POST", Path: r.path + ":checkpoint", Timeout: r.lease()}

@@ -38,7 +38,8 @@ var (
 
 // Idempotency returns a handler that lets `next` run once for each Idempotency-Key, and replays its
 // response to repeated requests. The scope separates the keys of services that share a node.
-// A request follows the first rule that matches it, or else the defaults of [KeyRule].
+// A request follows the first rule that matches it. The last rule must have no Route, and must say
+// who the caller is, with a User or a Caller, unless it is Exempt.
 //
 // A request with a key goes on if its client disconnects, and its response is sent only once it is
 // stored. So Flush sends nothing, and the connection cannot be hijacked. If `next` panics, the
@@ -122,10 +123,10 @@ func (h *keyHandler) serveOnce(w http.ResponseWriter, r *http.Request, rule *key
 		return
 	}
 	fingerprint, isWholeBody := keys.Fingerprint(r, compared, rule.Headers, rule.Fields)
-	begin := wire.BeginKey{
+	begin := withFormerCaller(wire.BeginKey{
 		Request: rand.Text(), Caller: caller, Fingerprint: fingerprint, IfUnknown: rule.IfUnknown,
 		Lease: milliseconds(rule.Lease), Retain: milliseconds(rule.Retain),
-	}
+	}, r)
 	// An abandoned begin could leave a run on which nobody works.
 	ctx := context.WithoutCancel(traceOf(r))
 	begun, response, err := h.begin(ctx, key, begin, rule.Wait)
@@ -246,7 +247,7 @@ func pathOfKey(scope, key string) string {
 
 // begin waits for up to `wait` while another request with the key runs.
 func (h *keyHandler) begin(
-	ctx context.Context, key string, body wire.BeginKey, wait time.Duration,
+	ctx context.Context, key string, body beginKey, wait time.Duration,
 ) (begun wire.BegunKey, _ transport.Response, _ error) {
 	end := time.Now().Add(wait)
 	// The first request does not wait, so that a node that is away is noticed in time.
@@ -278,7 +279,7 @@ func (h *keyHandler) poll(w http.ResponseWriter, r *http.Request, address []stri
 	}
 	look := wire.BeginKey{Fingerprint: keys.RouteFingerprint(method, path), Look: true}
 	look.Caller, _ = rule.callerOf(r)
-	begun, response, err := h.begin(r.Context(), key, look, 0)
+	begun, response, err := h.begin(r.Context(), key, withFormerCaller(look, r), 0)
 	switch {
 	case err == nil:
 		rule.replay(w, begun.KeyReplay)
@@ -295,7 +296,7 @@ func (h *keyHandler) poll(w http.ResponseWriter, r *http.Request, address []stri
 
 // followUp ends the run that a begin without a response may have started. Nobody works on that run,
 // but at the end of its lease it would count as unknown.
-func (h *keyHandler) followUp(ctx context.Context, key string, begin wire.BeginKey) {
+func (h *keyHandler) followUp(ctx context.Context, key string, begin beginKey) {
 	select {
 	case h.lostBegins <- struct{}{}:
 	default:
@@ -309,7 +310,7 @@ func (h *keyHandler) followUp(ctx context.Context, key string, begin wire.BeginK
 	}()
 }
 
-func (h *keyHandler) giveBack(ctx context.Context, key string, begin wire.BeginKey) error {
+func (h *keyHandler) giveBack(ctx context.Context, key string, begin beginKey) error {
 	// The look comes first, so that a begin that never arrived creates no key.
 	begin.IfUnknown, begin.Look = "refuse", true
 	if _, response, err := h.begin(ctx, key, begin, 0); response.Code() != "key_running" {

@@ -27,17 +27,15 @@ type RetryLaterError struct{ After time.Duration }
 func (e *RetryLaterError) Error() string { return "retry after " + e.After.String() }
 
 // RetryLater returns the error with which a saga's function or a handler asks to be called again
-// after a time, from 100 ms to 5 minutes. Its transaction is rolled back. That uses none of a
-// step's attempts, but the wait counts against its Retry.Within. Wrap the error to add a reason:
+// after a time, which the node honours up to the run's deadline. Its transaction is rolled back.
+// That uses none of a step's attempts. Wrap the error to add a reason:
 //
 //	return fmt.Errorf("the quota is used up: %w", handfast.RetryLater(30*time.Second))
-//
-// An older node takes it for an ordinary failure of a function in a [Worker].
 func RetryLater(after time.Duration) error { return &RetryLaterError{after} }
 
-// afterMs is never 0, which a result would omit. The node has a narrower range of its own.
+// afterMs is never 0, which a result would omit.
 func (e *RetryLaterError) afterMs() int64 {
-	return milliseconds(min(max(e.After, time.Millisecond), 24*time.Hour))
+	return milliseconds(max(e.After, time.Millisecond))
 }
 
 // write responds as for a step in progress. After `not-started` or a 429, the node would leave out

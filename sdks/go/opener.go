@@ -116,7 +116,7 @@ func (o *opener) open(ctx context.Context, header http.Header) (isOpen bool, _ R
 	// With `differs`, the gid is not that of another run of this block, and outcomeOf refuses it.
 	o.isTaken = response.Code() == "other_content" && len(response.Problem.Differs) == 0
 	if o.isTaken {
-		seen = o.client.await(ctx, o.gid, 0)
+		seen = o.awaitOwnTry(ctx)
 	} else if seen, err = outcomeOf(o.gid, response); err != nil {
 		return false, Result{}, err
 	} else if seen.isRunning() {
@@ -132,6 +132,13 @@ func (o *opener) open(ctx context.Context, header http.Header) (isOpen bool, _ R
 	}
 	result.Repeated = err == nil
 	return false, result, err
+}
+
+// awaitOwnTry follows no later try, whose commit says nothing about the work under this gid.
+func (o *opener) awaitOwnTry(ctx context.Context) outcome {
+	end := time.Now().Add(o.client.transport.Timeout)
+	seen, _ := o.client.poll(ctx, o.gid, end, outcome.isKnownOrPaused)
+	return seen
 }
 
 func (o *opener) noteBranch(branch Branch) {

@@ -1,6 +1,7 @@
 package handfast
 
 import (
+	"cmp"
 	"context"
 	"regexp"
 	"strings"
@@ -167,14 +168,22 @@ func (c *Client) poll(
 	}
 }
 
-// pollNewestTry is poll until an outcome or a pause, and follows restarts.
-func (c *Client) pollNewestTry(ctx context.Context, gid string, end time.Time) (outcome, error) {
+func restartOf(view *wire.Transaction) string { return view.RestartedAs }
+
+// laterTryOf also gives a try of [Client.Retry]. That is another run of the block, so it is no
+// answer for code that asks about its own work.
+func laterTryOf(view *wire.Transaction) string { return cmp.Or(view.RestartedAs, view.LaterTry) }
+
+// pollNewestTry is poll until an outcome or a pause, and follows the tries that nextOf names.
+func (c *Client) pollNewestTry(
+	ctx context.Context, gid string, end time.Time, nextOf func(*wire.Transaction) string,
+) (outcome, error) {
 	seen, err := c.poll(ctx, gid, end, outcome.isKnownOrPaused)
-	for seen.view != nil && seen.view.RestartedAs != "" {
-		next := seen.view.RestartedAs
+	for seen.view != nil && nextOf(seen.view) != "" {
+		next := nextOf(seen.view)
 		// The next try may begin later, or have committed, so a refusal to tell is no failure.
 		if seen, _ = c.poll(ctx, next, end, outcome.isKnownOrPaused); seen.view == nil {
-			return outcome{gid: gid, why: "it was restarted as " + next + ": " + seen.why}, nil
+			return outcome{gid: gid, why: "it runs again as " + next + ": " + seen.why}, nil
 		}
 	}
 	return seen, err
@@ -183,6 +192,6 @@ func (c *Client) pollNewestTry(ctx context.Context, gid string, end time.Time) (
 // await polls a transaction that has begun, so a refusal to tell says nothing about it.
 func (c *Client) await(ctx context.Context, gid string, nodeTime time.Duration) outcome {
 	end := time.Now().Add(nodeTime + c.transport.Timeout)
-	seen, _ := c.pollNewestTry(ctx, gid, end)
+	seen, _ := c.pollNewestTry(ctx, gid, end, restartOf)
 	return seen
 }

@@ -66,7 +66,9 @@ func (c *Client) RunSaga(ctx context.Context, run SagaRun) (Result, error) {
 }
 
 func (c *Client) runSaga(ctx context.Context, run SagaRun, header http.Header) (Result, error) {
-	c.warnOfStartInBlock(ctx, run.Name)
+	if err := refuseStartInBlock(ctx, run.Name); err != nil {
+		return Result{}, err
+	}
 	body, err := encoder{}.encode(run)
 	if err != nil {
 		return Result{}, err
@@ -76,7 +78,9 @@ func (c *Client) runSaga(ctx context.Context, run SagaRun, header http.Header) (
 
 // runInWorkers waits until the context is done, once the request may have arrived.
 func (c *Client) runInWorkers(ctx context.Context, run SagaRun) (Result, error) {
-	c.warnOfStartInBlock(ctx, run.Name)
+	if err := refuseStartInBlock(ctx, run.Name); err != nil {
+		return Result{}, err
+	}
 	body, err := encoder{}.encode(run)
 	if err != nil {
 		return Result{}, err
@@ -97,19 +101,21 @@ func (c *Client) runInWorkers(ctx context.Context, run SagaRun) (Result, error) 
 	}
 	if seen.isRunning() {
 		// The run has begun, so a refusal to tell says nothing about it.
-		seen, _ = c.pollNewestTry(ctx, seen.gid, time.Time{})
+		seen, _ = c.pollNewestTry(ctx, seen.gid, time.Time{}, restartOf)
 	}
 	return seen.result()
 }
 
 // StartSaga is [Client.RunSaga], but returns the gid as soon as the node has the run.
-// Neither takes part in a transaction: for that, use [Tx.StartSaga].
+// In a block, both return an error: use [Tx.StartSaga], or [OutsideTransaction].
 func (c *Client) StartSaga(ctx context.Context, run SagaRun) (gid string, err error) {
 	return c.startSaga(ctx, run, nil)
 }
 
 func (c *Client) startSaga(ctx context.Context, run SagaRun, header http.Header) (string, error) {
-	c.warnOfStartInBlock(ctx, run.Name)
+	if err := refuseStartInBlock(ctx, run.Name); err != nil {
+		return "", err
+	}
 	body, err := encoder{}.encode(run)
 	if err != nil {
 		return "", err
@@ -119,10 +125,10 @@ func (c *Client) startSaga(ctx context.Context, run SagaRun, header http.Header)
 
 // Wait waits for a transaction's outcome, also while the node is away. When the context is done,
 // the outcome is unknown. If the node does not know the gid, the error matches [ErrNotFound].
-// A run that waits for an operator gives a [*PausedError]. After a restart, the outcome is that of
-// the newest try.
+// A run that waits for an operator gives a [*PausedError]. After a restart or [Client.Retry], the
+// outcome is that of the newest try.
 func (c *Client) Wait(ctx context.Context, gid string) (Result, error) {
-	seen, err := c.pollNewestTry(ctx, gid, time.Time{})
+	seen, err := c.pollNewestTry(ctx, gid, time.Time{}, laterTryOf)
 	if err != nil {
 		return Result{GID: gid}, err
 	}

@@ -44,9 +44,7 @@ type SagaConfig struct {
 	Name string `api:"name"`
 	// Version counts from 1. Raise it when you change the branches, their needs or their types.
 	Version int `api:"version"`
-	// Edition chooses the defaults that a new saga should have. The only one is 2027: a step that
-	// has used up its retries pauses the run, each Key is a UUID, and a form whose meaning would
-	// have to be guessed is refused. To add it to a stored saga, raise the Version.
+	// Edition has no effect. If it is set, it must be 2027.
 	Edition int `api:"edition"`
 	// Resource is the name under which the node knows this service, whose route it then calls.
 	// Without a Resource, the functions run in a [Worker].
@@ -63,8 +61,8 @@ type SagaConfig struct {
 	Locks       []Template    `api:"locks"`
 	LockWait    time.Duration `api:"lock_wait_ms"`
 	Isolation   string        `api:"isolation"`
-	// OnExhausted is what follows when a step has used up its retries: "abort", or "pause" to
-	// wait for an operator, which is the default with an Edition. See [PausedError].
+	// OnExhausted is what follows when a step has used up its retries: "pause", which is the
+	// default and waits for an operator, or "abort". See [PausedError].
 	OnExhausted string `api:"-"`
 	// ReleaseLocks is "at_end", which is the default, or "before_deliveries".
 	ReleaseLocks string `api:"-"`
@@ -92,7 +90,6 @@ type AnySaga interface{ declared() *declaration }
 // declaration is a saga without its types.
 type declaration struct {
 	config    SagaConfig
-	defaults  editionDefaults
 	inputType reflect.Type
 	branches  []Branch
 	functions map[string]function
@@ -135,10 +132,10 @@ func NewSaga[In any](config SagaConfig) *Saga[In] {
 		config.Labels = nil
 	}
 	d := &declaration{config: config, functions: map[string]function{}}
-	var err error
-	if d.defaults, err = defaultsOf(config.Edition); err != nil {
+	if err := checkEdition(config.Edition); err != nil {
 		d.mistake("%v", err)
 	}
+	d.config.Edition = edition
 	d.inputType = reflect.TypeFor[In]()
 	d.checkName(config.Name)
 	d.checkType(d.inputType, "input")
@@ -344,10 +341,16 @@ func (d *declaration) bodyOf(branch Branch, needs []Need) object {
 }
 
 // Definition returns the ordinary definition that the node stores, and `handfast saga test` reads.
-func (s *Saga[In]) Definition() (json.RawMessage, error) { return s.definition() }
+func (s *Saga[In]) Definition() (json.RawMessage, error) {
+	definition, err := s.definition()
+	if err = cmp.Or(err, s.checkExplicitForms()); err != nil {
+		return nil, err
+	}
+	return definition, nil
+}
 
 func (d *declaration) definition() (json.RawMessage, error) {
-	if err := cmp.Or(errors.Join(d.mistakes...), d.checkExplicitForms()); err != nil {
+	if err := errors.Join(d.mistakes...); err != nil {
 		return nil, err
 	}
 	fields, err := encoder{isDefinition: true}.encode(d.config)

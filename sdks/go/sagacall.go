@@ -46,12 +46,17 @@ func (f functions[In, Out, T]) invokeDo(
 	if err = cmp.Or(err, checkOutput(output)); err != nil {
 		return nil, err
 	}
-	if values.IsNothing(output, f.output.name, f.output.saga.nullTestSources) {
+	// Only in a version without an edition can a condition make a nil slice null.
+	var conditions []string
+	if received.hasPlainKey() {
+		conditions = f.output.saga.conditions()
+	}
+	if values.IsNothing(output, f.output.name, conditions) {
 		return []byte("null"), nil
 	}
 	written, err := values.Write(&output, f.output.name, f.output.saga.lists())
 	if err != nil {
-		return nil, mistake("%w", err)
+		return f.unrecordable(received, err)
 	}
 	if written.ErrorPath != "" && f.output.isRead {
 		const format = "`%s` is an error, which cannot be read from its own JSON: " +
@@ -62,7 +67,26 @@ func (f functions[In, Out, T]) invokeDo(
 	if written.Loss != nil {
 		f.output.saga.warnOnce(received.logger, lossWarning, f.output.name, "detail", written.Loss)
 	}
-	return plainJSON(written.Tree)
+	answer, err := marshalPlain(written.Tree)
+	if err == nil && !f.output.saga.isInWorkers() {
+		err = checkAnswerLength(answer)
+	}
+	if err != nil {
+		return f.unrecordable(received, err)
+	}
+	return answer, nil
+}
+
+// unrecordable returns the result of a do whose output cannot be recorded. After failed attempts,
+// the undo of an external step would get nil, as if the function had never returned. So that step
+// is done, with a mark in place of its output, at which the undo stops.
+func (f functions[In, Out, T]) unrecordable(received *ServiceCall, cause error) ([]byte, error) {
+	if !f.isExternal || f.undo == nil {
+		return nil, mistake("%w", cause)
+	}
+	received.logger.Error("handfast: a step is done, but its output is lost, so its undo cannot run",
+		"gid", received.GID, "step", f.output.name, "error", cause)
+	return values.Lost(cut(cause.Error(), messageBytesMax)), nil
 }
 
 func (f functions[In, Out, T]) invokeUndo(
@@ -94,73 +118,74 @@ func (f functions[In, Out, T]) readCall(received *ServiceCall, kind string) (*Sa
 		Index   int
 		Reason  *Reason
 	}
-	if err := wire.Decode(received.Body, &body); err != nil {
-		return nil, badInput("input", err)
-	}
-	input, nearNow, err := readInput[In](body.Input, kind == "do" && f.checksInput)
-	pauses := kind == "do" && f.pauses
-	if err != nil && pauses && !f.checksInput {
-		return nil, brokenType("input", err)
-	}
-	if err != nil {
-		return nil, badInput("input", err)
-	}
-	f.output.saga.warnOfDefaults(received.logger, "input", nearNow)
 	call := &SagaCall[In]{
-		Input: input, GID: received.GID, Key: received.branchKey(), UUIDKey: received.UUIDKey(),
-		Attempt: received.attempt, Index: body.Index, Reason: body.Reason, item: body.Item,
-		outputs: map[*reference]any{},
+		GID: received.GID, Key: received.functionKey, UUIDKey: received.UUIDKey(),
+		Attempt: received.attempt, outputs: map[*reference]any{},
+		// A refused undo or delivery cancels nothing: it is stuck at once.
+		refusesMisfit: kind != "do" || !f.pauses,
 	}
-	if f.output.saga.defaults.hasUUIDKeys {
-		call.Key = call.UUIDKey
+	if err := wire.Decode(received.Body, &body); err != nil {
+		return nil, call.misfit("input", err)
+	}
+	call.Index, call.Reason, call.item = body.Index, body.Reason, body.Item
+	if err := f.readInput(call, received, body.Input, kind); err != nil {
+		return nil, err
 	}
 	for _, need := range f.needs {
 		ref := need.reference()
 		text := body.Outputs[ref.name]
-		call.outputs[ref], err = ref.decode(text)
-		// A refused undo or delivery is stuck, so only a step refuses the default in an output.
-		if err == nil && kind == "do" && f.isStep && ref.checkFixed != nil {
-			nearNow, err = ref.checkFixed(text, call.outputs[ref])
-			ref.saga.warnOfDefaults(received.logger, ref.name, nearNow)
-		}
-		if err != nil && pauses && ref.isFunction && !errors.Is(err, errOmitted) {
-			return nil, brokenType(ref.name, err)
-		}
+		output, err := ref.decode(text)
 		if err != nil {
-			return nil, badInput(ref.name, err)
+			return nil, call.misfit(ref.name, err)
+		}
+		call.outputs[ref] = output
+		// A refused undo or delivery is stuck, so only a step refuses the default in an output.
+		if kind == "do" && f.isStep && ref.checkFixed != nil {
+			nearNow, err := ref.checkFixed(text, output)
+			if err != nil {
+				return nil, badInput(ref.name, err)
+			}
+			ref.saga.warnOfDefaults(received.logger, ref.name, nearNow)
 		}
 	}
 	return call, nil
 }
 
-func readInput[In any](
-	text json.RawMessage, checksDefaults bool,
-) (input In, nearNow []string, err error) {
+func (f functions[In, Out, T]) readInput(
+	call *SagaCall[In], received *ServiceCall, text json.RawMessage, kind string,
+) error {
 	if len(text) > 0 {
-		if err = wire.Decode(text, &input); err == nil && checksDefaults {
-			nearNow, err = values.CheckFixed(text, &input, "input")
+		if err := wire.Decode(text, &call.Input); err != nil {
+			return call.misfit("input", err)
 		}
 	}
-	if err != nil {
-		return input, nil, err
+	if len(text) > 0 && kind == "do" && f.checksDefaults {
+		nearNow, err := values.CheckFixed(text, &call.Input, "input")
+		if err != nil {
+			return badInput("input", err)
+		}
+		f.output.saga.warnOfDefaults(received.logger, "input", nearNow)
 	}
-	err = validate(&input)
-	return input, nearNow, err
+	return call.misfit("input", validate(&call.Input))
 }
 
-// badInput is a refusal, because no retry would make the value fit.
-func badInput(place string, err error) error {
+// misfit returns the error for a value that does not fit its type, or nil if err is nil. A refusal
+// would cancel a run that a corrected program could finish.
+func (c *SagaCall[In]) misfit(place string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return Refuse(object{"code": "bad_input", "detail": fmt.Sprintf("%s: %v", place, err)})
+	if c.refusesMisfit {
+		return badInput(place, err)
+	}
+	// It wraps nothing, because a validator's error could be a refusal.
+	const format = "`%s` does not fit its type: %v. Correct the type or its validator, " +
+		"or cancel the run"
+	return mistake(format, place, err)
 }
 
-// brokenType is no refusal, which would cancel a run that a corrected program could finish.
-func brokenType(place string, err error) error {
-	const format = "`%s` does not fit its type, although an earlier function has accepted or " +
-		"returned it: correct the type or its validator: %v"
-	return mistake(format, place, err)
+func badInput(place string, err error) error {
+	return Refuse(object{"code": "bad_input", "detail": fmt.Sprintf("%s: %v", place, err)})
 }
 
 func isBadInput(refusalBody []byte) bool {

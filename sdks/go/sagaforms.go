@@ -8,12 +8,9 @@ import (
 	"handfast/internal/values"
 )
 
-// checkExplicitForms refuses, in a saga with an edition, the forms whose meaning the SDK otherwise
-// guesses from the text of an expression.
+// checkExplicitForms refuses the forms whose meaning the SDK would have to guess from the text of
+// an expression. It is for a version that is about to be stored, since older ones have such forms.
 func (d *declaration) checkExplicitForms() error {
-	if !d.defaults.needsExplicitForm {
-		return nil
-	}
 	var found []error
 	checkLists := func(t reflect.Type, root string) {
 		for _, path := range values.OmittedLists(t, root, d.lists()) {
@@ -32,7 +29,7 @@ func (d *declaration) checkExplicitForms() error {
 		outType := served.output.outType
 		checkLists(outType, branch.Name)
 		if outType.Kind() == reflect.Slice &&
-			values.IsNothing(reflect.Zero(outType).Interface(), branch.Name, d.conditions) {
+			values.IsNothing(reflect.Zero(outType).Interface(), branch.Name, d.conditions()) {
 			const format = "saga %s: a condition compares `%s` with null, but a nil slice " +
 				"arrives as an empty list: write `ran(%[2]s)` or `size(%[2]s) == 0`"
 			found = append(found, mistake(format, d.label(), nameInCondition(branch.Name)))
@@ -44,12 +41,4 @@ func (d *declaration) checkExplicitForms() error {
 		}
 	}
 	return errors.Join(found...)
-}
-
-// nullTestSources returns the conditions that can turn a step's nil slice into null.
-func (d *declaration) nullTestSources() []string {
-	if d.defaults.needsExplicitForm {
-		return nil
-	}
-	return d.conditions()
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -93,6 +94,7 @@ func (s *Sagas) answer(call *ServiceCall) (settled, error) {
 	label, step := parts[1]+"@"+parts[2], parts[3]
 	if served, ok := s.function(label, step, call.Kind); ok {
 		call.function = served.given(call.Kind)
+		call.functionKey = call.keyOnRoute()
 		return served.answerOnRoute(call)
 	}
 	detail := fmt.Sprintf("it does not have the %s of `%s` in %s", call.Kind, step, label)
@@ -131,8 +133,8 @@ func (e *MissingHandlersError) Error() string {
 // Nothing is stored after a [*MissingHandlersError], or after a [*ProblemError] with the code
 // saga_version_taken, for a stored version with another definition, or unknown_resource.
 //
-// With an Edition or StartWithoutNode in the client's [Config], it returns nil while the node is
-// down, and goes on in the background. It then logs a refusal as an error, and
+// Unless the client's [Config] has StartOnlyWithNode, it returns nil while the node is down, and
+// goes on in the background. It then logs a refusal as an error, and
 // [Sagas.AwaitRegistration] returns it. The context limits only the call itself.
 func (s *Sagas) Register(ctx context.Context, c *Client) ([]UnservedRuns, error) {
 	var newer []UnservedRuns
@@ -141,9 +143,7 @@ func (s *Sagas) Register(ctx context.Context, c *Client) ([]UnservedRuns, error)
 		return err
 	}
 	registration, err := c.setUp(ctx, s.logger(), "the registration of sagas", register)
-	if earlier := s.registration.Swap(registration); earlier == nil {
-		logMissingEditions(s.logger(), c, s.all)
-	}
+	s.registration.Store(registration)
 	if registration.isInBackground {
 		return nil, nil
 	}
@@ -254,6 +254,11 @@ func (s *sagaSet) compare(
 			}
 		}
 	}
+	for _, d := range changes.fresh {
+		if err := d.checkExplicitForms(); err != nil {
+			return changes, err
+		}
+	}
 	return changes, nil
 }
 
@@ -355,8 +360,11 @@ func (d *declaration) send(ctx context.Context, c *Client, method, suffix string
 		return err
 	}
 	request := transport.Request{Method: method, Path: "/v1/sagas/" + d.config.Name + suffix}
-	if request.Body = definition; method == "PUT" {
-		request.Header = d.markedRoute()
+	request.Body = definition
+	// The SDK takes each key from its call, so it can also serve a version that has no edition.
+	request.Header = http.Header{"Handfast-Keys": {"node"}}
+	if method == "PUT" {
+		maps.Copy(request.Header, d.markedRoute())
 	}
 	return decodeResponse(c.transport.Do(ctx, request), method, into)
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -19,10 +18,10 @@ type SagaCall[In any] struct {
 	Input In
 	GID   string
 	// Key is the same in all attempts of a step and in its undo, and differs for each run, step and
-	// item. Give it to a provider as an idempotency key or a reference. It is a UUID if the saga
-	// has an Edition. Otherwise it begins with the gid, and can exceed a provider's limit.
+	// item. Give it to a provider as an idempotency key or a reference. It is a UUID, except in
+	// an old version that the node has stored without an edition, where it begins with the gid.
 	Key string
-	// UUIDKey is the Key that the step has with an Edition, whether or not its saga has one.
+	// UUIDKey is Key, but is a UUID in such a version too.
 	UUIDKey string
 	// Attempt counts the node's calls of this function, from 1.
 	Attempt int
@@ -33,6 +32,8 @@ type SagaCall[In any] struct {
 
 	item    json.RawMessage
 	outputs map[*reference]any
+	// Whether a value that does not fit its type is a refusal, and not a failed attempt.
+	refusesMisfit bool
 }
 
 // Reason says why a run has aborted.
@@ -44,8 +45,9 @@ type Reason struct {
 	Body json.RawMessage `json:"body"`
 }
 
-// Item decodes the item of a branch with ForEach. Its error is a refusal.
-func (c *SagaCall[In]) Item(into any) error { return badInput("item", wire.Decode(c.item, into)) }
+// Item decodes the item of a branch with ForEach. Return its error as it is: the run then pauses,
+// or the step is refused if its OnExhausted is "abort".
+func (c *SagaCall[In]) Item(into any) error { return c.misfit("item", wire.Decode(c.item, into)) }
 
 // Output stands for the output of a saga's branch. A later function that lists it among its needs
 // can read it.
@@ -58,7 +60,6 @@ type reference struct {
 	saga               *declaration
 	name               string
 	isList, isDelivery bool
-	isFunction         bool
 	// isRead is set once an undo or a later function takes the output.
 	isRead bool
 	// decode returns a *Out, or for a list a *[]Out.
@@ -77,14 +78,11 @@ func newOutput[In, Out any](saga *Saga[In], branch Branch) Output[In, Out] {
 	return Output[In, Out]{ref}
 }
 
-var errOmitted = errors.New("the output was too long for the node to keep: return less, " +
-	"such as the key under which it is stored")
-
 // decodeAs returns a *Value, which is nil for null or no text.
 func decodeAs[Value any](text json.RawMessage) (_ any, err error) {
 	var value *Value
-	if values.IsOmitted(text) {
-		return value, errOmitted
+	if err := values.CheckWhole(text); err != nil {
+		return value, err
 	}
 	if len(text) > 0 && !values.IsMarkedNothing(text) {
 		err = wire.Decode(text, &value)
@@ -295,8 +293,8 @@ type functions[In, Out, T any] struct {
 	needs     []Need
 	output    *reference
 	isStep    bool
-	// checksInput is set if no other function may have accepted the input before this one.
-	checksInput bool
+	// checksDefaults is set if no other function may have checked the input's defaults before.
+	checksDefaults bool
 	// pauses is set for a step that waits for an operator when its retries are over.
 	pauses bool
 	// How long the context of an external function lasts.
@@ -318,10 +316,8 @@ func (f functions[In, Out, T]) addTo(
 	f.within = max(branch.Retry.Within, branch.UndoRetry.Within, functionWithin)
 	output := newOutput[In, Out](saga, branch)
 	f.output, f.isStep = output.ref, kind == Step
-	f.output.isFunction = true
-	onExhausted := cmp.Or(branch.OnExhausted, saga.config.OnExhausted, saga.defaults.onExhausted)
-	f.pauses = f.isStep && onExhausted == "pause"
-	f.checksInput = branch.When != "aborted" && !saga.followsFunction(branch)
+	f.pauses = f.isStep && cmp.Or(branch.OnExhausted, saga.config.OnExhausted) != "abort"
+	f.checksDefaults = branch.When != "aborted" && !saga.followsFunction(branch)
 	if f.undo != nil {
 		f.output.markRead()
 	}

@@ -1,13 +1,12 @@
 package handfast
 
 import (
-	"bytes"
 	"context"
-	"runtime"
 	"slices"
 	"sync/atomic"
 
 	"handfast/internal/conn"
+	"handfast/internal/scope"
 )
 
 var errUndone = mistake("a step or a call to another service ran in a savepoint that was rolled " +
@@ -22,11 +21,12 @@ type heldBranch struct {
 
 // newHeldBranch also returns the hook for the rollback of a savepoint around the branch.
 func (tx *Tx) newHeldBranch(branch Branch, body object) (_ *heldBranch, drop func()) {
-	held, adder := &heldBranch{branch: branch, body: body}, goroutineID()
+	// A context would not tell who is inside a savepoint: neither GORM nor pgx makes one for it.
+	held, adder := &heldBranch{branch: branch, body: body}, scope.GoroutineID()
 	return held, func() {
 		held.isDropped.Store(true)
 		// Another goroutine may work for the savepoint's code, or only at the same time.
-		if adder == "" || adder != goroutineID() {
+		if adder == "" || adder != scope.GoroutineID() {
 			tx.fail(mistake("`%s` was added while a savepoint was open, and another goroutine has "+
 				"rolled that back: add it in the savepoint's goroutine, or after the savepoint",
 				branch.Name))
@@ -70,14 +70,3 @@ func (tx *Tx) onRollback(hook func()) (hasSavepoint bool) {
 }
 
 func (tx *Tx) forbidRollback() { tx.onRollback(func() { tx.fail(errUndone) }) }
-
-// goroutineID returns nothing if the trace does not begin with "goroutine 7 ". A context would not
-// tell who is inside a savepoint, because neither GORM nor pgx makes a new one for it.
-func goroutineID() string {
-	var trace [64]byte
-	words := bytes.Fields(trace[:runtime.Stack(trace[:], false)])
-	if len(words) < 3 || string(words[0]) != "goroutine" {
-		return ""
-	}
-	return string(words[1])
-}

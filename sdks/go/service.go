@@ -109,6 +109,8 @@ type ServiceCall struct {
 	hook    CallHook
 	// The route of sagas sets it to the application's function.
 	function any
+	// The key of a saga's function. Only the node knows which kind the run's version has.
+	functionKey string
 	// A worker sets it when it calls the do of a step whose effect no barrier guards.
 	hasBegunExternalStep bool
 }

@@ -35,7 +35,9 @@ type session struct {
 // connection.
 //
 // Each statement on the handle belongs to the transaction or fails. Do not commit or roll back the
-// handle: that aborts the transaction. A statement on the pool itself commits alone, as always.
+// handle: that aborts the transaction. A write by GORM outside the handle fails, unless it has the
+// context from [OutsideTransaction]. The SDK cannot see a statement on a pool of database/sql or
+// pgx, which commits alone.
 func (d *Database[T]) Join(ctx context.Context, tx *Tx, resource string) (T, error) {
 	return d.JoinAs(ctx, tx, resource, resource)
 }

@@ -76,6 +76,6 @@ func (d *Database[T]) InSnapshot(
 	if err := conn.Send(ctx, taken, dialect, begin...); err != nil {
 		return mistake("the snapshot of `%s` cannot be read with this Database: %w", resource, err)
 	}
-	reader := &local[T]{taken, dialect, conn.NewGuard(taken, dialect)}
+	reader := &local[T]{conn: taken, dialect: dialect, guard: conn.NewGuard(taken, dialect)}
 	return reader.use(ctx, work)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 
 	"handfast/internal/wire"
 )
@@ -72,21 +71,4 @@ func (s *Saga[In]) StartIn(ctx context.Context, tx *Tx, gid string, input In) er
 		_, err = tx.add(ctx, branch)
 		return err
 	})
-}
-
-// warnOfStartInBlock warns once for each saga.
-func (c *Client) warnOfStartInBlock(ctx context.Context, saga string) {
-	if tx := TxFrom(ctx); tx == nil || !tx.isOpen() {
-		return
-	}
-	if _, isLogged := c.warnedSagas.LoadOrStore(saga, nil); !isLogged {
-		slog.Warn("handfast: a saga is started inside a transaction, and runs even if that "+
-			"aborts: to start it with the commit, use Tx.StartSaga or Saga.StartIn", "saga", saga)
-	}
-}
-
-func (tx *Tx) isOpen() bool {
-	tx.mu.Lock()
-	defer tx.mu.Unlock()
-	return !tx.isOver
 }

@@ -3,13 +3,28 @@ package handfast
 import (
 	"crypto/sha256"
 	"fmt"
+	"strings"
 )
 
-// UUIDKey returns a UUID that is the same in all attempts of the branch and, unlike Key, also in
-// its undo. It is the UUIDKey that a saga's function would get in its [SagaCall].
-func (c *ServiceCall) UUIDKey() string { return uuidOf([]byte(c.branchKey()), 4) }
+var errNoKey = mistake("the call has no `key`, because the node is older than this SDK: " +
+	"upgrade all nodes first")
 
-func (c *ServiceCall) branchKey() string { return c.GID + "/" + c.Branch }
+// UUIDKey returns a UUID that is the same in all attempts of the branch and, unlike Key, also in
+// its undo.
+func (c *ServiceCall) UUIDKey() string { return uuidOf([]byte(c.plainKey()), 4) }
+
+// plainKey is the function's key in a version that was stored without an edition.
+func (c *ServiceCall) plainKey() string { return c.GID + "/" + c.Branch }
+
+func (c *ServiceCall) hasPlainKey() bool { return c.functionKey == c.plainKey() }
+
+// keyOnRoute returns the function's key, whose kind shows in the form of Idempotency-Key.
+func (c *ServiceCall) keyOnRoute() string {
+	if strings.HasPrefix(c.Key, c.Branch+"/") {
+		return c.plainKey()
+	}
+	return c.UUIDKey()
+}
 
 // uuidOf returns a UUID from the digest of the data, which all SDKs compute alike.
 func uuidOf(data []byte, version byte) string {

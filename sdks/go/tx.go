@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"handfast/internal/conn"
+	"handfast/internal/scope"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -156,7 +157,9 @@ func (tx *Tx) allGuards() []*conn.Guard {
 // work runs the block, and completes what it has left. Afterwards, also after a panic, nothing of
 // the block uses the transaction or its connections any more.
 func (tx *Tx) work(ctx context.Context, block func(context.Context, *Tx) error) error {
-	blockCtx, cancel := context.WithCancel(context.WithValue(ctx, txKey{}, tx))
+	blockCtx, inside := scope.EnterBlock(context.WithValue(ctx, txKey{}, tx))
+	defer inside.Leave()
+	blockCtx, cancel := context.WithCancel(blockCtx)
 	defer func() {
 		// After a failure, this stops the statements of the block's other goroutines.
 		cancel()
@@ -167,7 +170,7 @@ func (tx *Tx) work(ctx context.Context, block func(context.Context, *Tx) error) 
 		err = block(blockCtx, tx)
 	}
 	if err == nil {
-		err = tx.seal()
+		err = cmp.Or(tx.seal(), inside.Failure())
 	}
 	if err == nil {
 		err = tx.sendHeld(ctx)

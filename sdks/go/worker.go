@@ -56,10 +56,10 @@ type WorkerConfig struct {
 	// HealthAddress is the HOST:PORT at which the worker serves /livez and /readyz, if it is set.
 	HealthAddress string
 	// RemoveBarrierRowsAfter is how long after a run's end the barrier keeps its steps' rows, which
-	// hold their outputs. It is at most half of the node's `retention_ms`. The default is 3 days
-	// if the client has an Edition. Otherwise the rows stay.
+	// hold their outputs. It is at most half of the node's `retention_ms`. By default the rows
+	// stay, because a node that is restored from an older backup needs them.
 	RemoveBarrierRowsAfter time.Duration
-	// KeepBarrierRows turns off the RemoveBarrierRowsAfter of an Edition.
+	// KeepBarrierRows is the default.
 	KeepBarrierRows bool
 }
 
@@ -160,8 +160,8 @@ func (w *Worker) checkSettings() error {
 // definitions that are missing, which needs the role `operate`. It returns once the worker runs,
 // which it does until [Worker.Stop]. The context limits only the start.
 //
-// With an Edition or StartWithoutNode in the client's [Config], it returns nil while the node is
-// down, and goes on in the background. A refusal then ends the worker: see [Worker.Done].
+// Unless the client's [Config] has StartOnlyWithNode, it returns nil while the node is down, and
+// goes on in the background. A refusal then ends the worker: see [Worker.Done].
 func (w *Worker) Start(ctx context.Context) error {
 	if err := w.claimStart(); err != nil {
 		return err
@@ -273,7 +273,6 @@ func (w *Worker) finishStart(err error) error {
 		return err
 	}
 	w.logger().Info("handfast: the worker has started", "worker", w.name, "sagas", w.labels)
-	logMissingEditions(w.logger(), w.client, w.sagas.all)
 	go w.work()
 	return nil
 }
@@ -362,7 +361,7 @@ func (w *Worker) work() {
 	var helpers sync.WaitGroup
 	helpers.Go(func() { w.takeCalls(tookLast) })
 	helpers.Go(w.limitStop)
-	if w.rowsKeptFor() > 0 {
+	if w.config.RemoveBarrierRowsAfter > 0 {
 		helpers.Go(w.keepRemovingOldRows)
 	}
 	w.reportResults(tookLast)

@@ -30,7 +30,7 @@ func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
 	served, isServed := w.sagas.function(label, call.Step, call.Verb)
 	received := &ServiceCall{
 		GID: call.GID, Branch: call.Branch, Kind: call.Verb, Body: []byte(call.Body),
-		attempt: call.Attempt, logger: w.logger(), hook: w.hook,
+		attempt: call.Attempt, logger: w.logger(), hook: w.hook, functionKey: call.Key,
 	}
 	var answer workerAnswer
 	failure := errGoexit
@@ -63,6 +63,8 @@ func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
 	var err error
 	if received.Keep, err = parseKeep(call.Headers["handfast-keep-ms"]); err != nil {
 		failure = err
+	} else if call.Key == "" {
+		failure = errNoKey
 	} else if !isServed {
 		failure = mistake("this worker lacks the %s of `%s` in %s", call.Verb, call.Step, label)
 	} else {
@@ -163,14 +165,11 @@ func (f functions[In, Out, T]) answerWithoutBarrier(
 	return workerAnswer{result, needsUndo}, nil
 }
 
-// outputForUndo returns nil if no attempt has returned, or the node has not kept the whole output.
+// outputForUndo returns nil if no attempt has returned.
 func outputForUndo(body []byte) []byte {
 	var fields struct{ Output *json.RawMessage }
 	// A body that is no JSON is refused when the input is read.
 	if wire.Decode(body, &fields) != nil || fields.Output == nil {
-		return nil
-	}
-	if values.IsOmitted(*fields.Output) {
 		return nil
 	}
 	return *fields.Output

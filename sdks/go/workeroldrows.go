@@ -1,7 +1,6 @@
 package handfast
 
 import (
-	"cmp"
 	"context"
 	"net/url"
 	"slices"
@@ -27,19 +26,11 @@ type barrierTable interface {
 	removeRows(ctx context.Context, rows []wire.BarrierRow) error
 }
 
-// rowsKeptFor returns how long after a run's end its rows are removed, or 0 if they stay.
-func (w *Worker) rowsKeptFor() time.Duration {
-	if w.config.KeepBarrierRows {
-		return 0
-	}
-	return cmp.Or(w.config.RemoveBarrierRowsAfter, w.client.defaults.removeBarrierRowsAfter)
-}
-
 // keepRemovingOldRows removes the barrier's rows of the worker's steps, once the node says that
 // their runs have ended. The rows hold the steps' outputs, and those often have personal data.
 func (w *Worker) keepRemovingOldRows() {
 	var tables []barrierTable
-	query := wire.EndedStepsQuery{EndedFor: w.rowsKeptFor().Milliseconds()}
+	query := wire.EndedStepsQuery{EndedFor: w.config.RemoveBarrierRowsAfter.Milliseconds()}
 	for _, d := range w.sagas.all {
 		query.Sagas = append(query.Sagas, d.config.Name)
 		for _, served := range d.functions {
@@ -49,15 +40,9 @@ func (w *Worker) keepRemovingOldRows() {
 		}
 	}
 	for pause := time.Duration(0); transport.Sleep(w.taking, pause); {
-		pause = max(w.rowsKeptFor()/passesPerPeriod, time.Second)
+		pause = max(w.config.RemoveBarrierRowsAfter/passesPerPeriod, time.Second)
 		for _, table := range tables {
 			err := w.removeEnded(table, query)
-			if hasCode(err, "bad_time") && w.config.RemoveBarrierRowsAfter == 0 {
-				w.logger().Info("handfast: the barrier's old rows stay, because the node forgets " +
-					"runs too soon for the edition's default: set RemoveBarrierRowsAfter to at " +
-					"most half of the node's `retention_ms`, or set KeepBarrierRows")
-				return
-			}
 			if err != nil && w.taking.Err() == nil {
 				w.logger().Warn("handfast: the barrier's old rows are not removed", "error", err)
 				pause = min(pause, time.Minute)

@@ -37,7 +37,7 @@ func (o *office) serve(ctx context.Context, address string) error {
 		RunWithoutStore: true,
 		Retry:           []int{500, 503},
 		Lease:           5 * time.Second,
-	})
+	}, handfast.KeyRule{Caller: []string{"nobody"}}) // This office has no login.
 	if err != nil {
 		return err
 	}

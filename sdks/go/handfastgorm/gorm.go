@@ -21,6 +21,9 @@ import (
 // Its transactions are as the argument of orm.Transaction: they keep the conditions, options and
 // context values of orm, the callbacks and plugins work, and a nested Transaction is a savepoint.
 // They have the context of the block, or the one that is given to Join.
+//
+// From then on, a write on orm itself fails in a block, and in a step or handler on the same pool,
+// unless it has the context from [handfast.OutsideTransaction].
 func New(orm *gorm.DB) (*handfast.Database[*gorm.DB], error) {
 	if _, isTransaction := orm.Statement.ConnPool.(gorm.TxCommitter); isTransaction {
 		return nil, errors.New("handfast: this *gorm.DB is in a transaction: give one that is not")
@@ -29,11 +32,11 @@ func New(orm *gorm.DB) (*handfast.Database[*gorm.DB], error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := keepBlocksOutOfStatementCache(orm); err != nil {
+	if err := registerCallbacks(orm); err != nil {
 		return nil, err
 	}
 	take := sqlconn.Pool(pool)
-	return handfast.NewDatabase(func(ctx context.Context) (conn.Conn[*gorm.DB], error) {
+	return handfast.NewDatabase(pool, func(ctx context.Context) (conn.Conn[*gorm.DB], error) {
 		taken, err := take(ctx)
 		if err != nil {
 			return nil, err

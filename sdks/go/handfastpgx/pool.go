@@ -19,7 +19,7 @@ import (
 // give out the connection itself, which outlasts the block.
 func New(pool *pgxpool.Pool) *handfast.Database[pgx.Tx] {
 	config := sync.OnceValue(pool.Config)
-	return handfast.NewDatabase(func(ctx context.Context) (conn.Conn[pgx.Tx], error) {
+	return handfast.NewDatabase(pool, func(ctx context.Context) (conn.Conn[pgx.Tx], error) {
 		p := &pinned{pool: pool}
 		if err := p.acquire(ctx); err != nil {
 			return nil, err

@@ -43,7 +43,7 @@ type Config struct {
 	Env []string
 	// Token is that of the client, if the settings ask for one.
 	Token string
-	// Edition is that of the client. See [handfast.Config].
+	// Edition has no effect. If it is set, it must be 2027.
 	Edition int
 	// Binary is the program. The default is $HANDFAST_BINARY, or else handfast on the PATH.
 	Binary string

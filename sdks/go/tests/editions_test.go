@@ -1,11 +1,14 @@
 package tests
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"database/sql"
 	"errors"
+	"io"
 	"net/http"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -14,25 +17,9 @@ import (
 	"handfast/handfasttest"
 )
 
-func editionSaga[In any](edition int) (saga *handfast.Saga[In], name string) {
+func workerSagaOf[In any]() (saga *handfast.Saga[In], name string) {
 	name = rand.Text()
-	return handfast.NewSaga[In](handfast.SagaConfig{Name: name, Version: 1, Edition: edition}), name
-}
-
-func editionClient(t *testing.T, url string, edition int) *handfast.Client {
-	client := must(handfast.New(handfast.Config{URL: url, Edition: edition, Timeout: time.Minute}))
-	t.Cleanup(client.Close)
-	return client
-}
-
-// take empties the log, and returns the lines that have this text.
-func (l logLines) take(text string) (found []string) {
-	for len(l) > 0 {
-		if line := <-l; strings.Contains(line, text) {
-			found = append(found, line)
-		}
-	}
-	return found
+	return handfast.NewSaga[In](handfast.SagaConfig{Name: name, Version: 1}), name
 }
 
 func expectMistake(t *testing.T, err error, texts ...string) {
@@ -43,7 +30,7 @@ func expectMistake(t *testing.T, err error, texts ...string) {
 func TestAnUnknownEditionAndOppositeOptionsAreRefused(t *testing.T) {
 	_, err := handfast.New(handfast.Config{URL: node.URL, Edition: 2026})
 	expectMistake(t, err, "Edition 2026", "use 2027")
-	saga, _ := editionSaga[order](2028)
+	saga := handfast.NewSaga[order](handfast.SagaConfig{Name: "a", Version: 1, Edition: 2028})
 	_, err = saga.Definition()
 	expectMistake(t, err, "Edition 2028", "use 2027")
 	_, err = handfast.New(handfast.Config{
@@ -55,17 +42,16 @@ func TestAnUnknownEditionAndOppositeOptionsAreRefused(t *testing.T) {
 	expectMistake(t, hf.Worker(config, saga).Start(t.Context()), "remove one")
 }
 
-func TestAnEditionPausesARunUnlessTheSagaSaysAbort(t *testing.T) {
+func TestARunPausesUnlessTheSagaSaysAbort(t *testing.T) {
 	fail := func(context.Context, *orderCall) (any, error) { return nil, errOwn }
 	for config, pauses := range map[*handfast.SagaConfig]bool{
-		{}: false, {Edition: 2027}: true, {Edition: 2027, OnExhausted: "abort"}: false,
+		{}: true, {Edition: 2027}: true, {OnExhausted: "abort"}: false,
 	} {
 		config.Name, config.Version = rand.Text(), 1
 		saga := handfast.NewSaga[order](*config)
 		handfast.WorkerStep(saga, branch{Name: "a", Retry: once}, fail, nil)
 		definition := string(must(saga.Definition()))
-		hasEdition := strings.Contains(definition, `"edition":2027`)
-		check(t, hasEdition == (config.Edition != 0), definition)
+		check(t, strings.Contains(definition, `"edition":2027`), definition)
 		check(t, !strings.Contains(definition, "pause"), definition)
 		node.Worker(t, quietWorker, saga)
 		_, err := saga.Run(t.Context(), hf, "", order{})
@@ -74,71 +60,98 @@ func TestAnEditionPausesARunUnlessTheSagaSaysAbort(t *testing.T) {
 	}
 }
 
-func TestOnlyTheSagasEditionMakesItsKeysUUIDs(t *testing.T) {
+// storeWithoutEdition stores a saga as version 0.6.0 of the SDK did, with these texts replaced.
+func storeWithoutEdition(t *testing.T, saga *handfast.Saga[order], name string, texts ...string) {
+	replacer := strings.NewReplacer(append(texts, `"edition":2027,`, "")...)
+	body := strings.NewReader(replacer.Replace(string(must(saga.Definition()))))
+	request := must(http.NewRequest("PUT", node.URL+"/v1/sagas/"+name, body))
+	request.Header.Set("Content-Type", "application/json")
+	response := must(http.DefaultClient.Do(request))
+	if text := responseText(response, nil); response.StatusCode/100 != 2 {
+		t.Fatal(text)
+	}
+}
+
+func TestAKeyIsAUUIDUnlessItsVersionWasStoredWithoutAnEdition(t *testing.T) {
 	// It is the SHA-256 of "gid/branch", with the version and the variant set.
 	known := (&handfast.ServiceCall{GID: "gid", Branch: "branch"}).UUIDKey()
 	check(t, known == "ed527b82-9ebb-4382-8840-3b0e313f419e", known)
-	for _, edition := range []int{0, 2027} {
-		saga, name := editionSaga[order](edition)
-		calls := make(chan *orderCall, 9)
-		handfast.WorkerStep(saga, branch{Name: "charge"},
-			func(_ context.Context, call *orderCall) (any, error) {
-				calls <- call
-				return nil, handfast.Refuse("declined")
-			},
-			func(_ context.Context, call *orderCall, _ *any) error { calls <- call; return nil })
-		worker := editionClient(t, node.URL, 2027-edition).Worker(quietWorker, saga)
-		must(0, worker.Start(t.Context()))
-		mustStart(saga.Start(t.Context(), hf, name, order{}))
-		do, undo := <-calls, <-calls
-		must(0, worker.Stop(t.Context()))
-		check(t, do.Key == undo.Key && do.UUIDKey == undo.UUIDKey, do, undo)
-		check(t, len(do.UUIDKey) == 36, do)
-		if gid, id, _ := strings.Cut(do.Key, "/"); edition == 0 {
-			same := handfast.ServiceCall{GID: gid, Branch: id}
-			check(t, gid == name && do.UUIDKey == same.UUIDKey(), do)
-		} else {
-			check(t, do.Key == do.UUIDKey, do)
-		}
-	}
-}
-
-func TestAMissingEditionIsLoggedOnce(t *testing.T) {
-	for editions, text := range map[[2]int]string{
-		{0, 0}:       "@1 and the client have no edition",
-		{0, 2027}:    "@1 has no edition",
-		{2027, 0}:    "handfast: the client has no edition",
-		{2027, 2027}: "",
-	} {
-		client := editionClient(t, node.URL, editions[1])
-		config, lines := loggedWorker()
-		expectLine := func() {
-			found := lines.take("no edition")
-			isLogged := len(found) == 1 && hasAll(found[0], "level=INFO", text)
-			check(t, isLogged || (text == "" && found == nil), editions, found)
-		}
-		saga, name := editionSaga[order](editions[0])
-		addReturning(saga, branch{Name: "a"}, 1)
-		worker := client.Worker(config, saga)
-		must(0, errors.Join(worker.Start(t.Context()), worker.Stop(t.Context())))
-		expectLine()
-
-		saga = handfast.NewSaga[order](handfast.SagaConfig{
-			Name: name + "-route", Version: 1, Edition: editions[0], Resource: "shop",
+	for _, isOld := range []bool{true, false} {
+		inWorkerAndOnRoute(t, func(
+			t *testing.T, saga *handfast.Saga[order], name string, serve func() logLines,
+		) {
+			calls := make(chan *orderCall, 9)
+			handfast.ExternalStep(saga, postgres.Database, branch{Name: "charge"},
+				func(_ context.Context, call *orderCall) (any, error) {
+					calls <- call
+					return nil, handfast.Refuse("declined")
+				},
+				func(_ context.Context, call *orderCall, _ *any) error {
+					calls <- call
+					return nil
+				})
+			if isOld {
+				storeWithoutEdition(t, saga, name)
+			}
+			serve()
+			mustStart(saga.Start(t.Context(), hf, name, order{}))
+			do, undo := <-calls, <-calls
+			check(t, do.Key == undo.Key && do.UUIDKey == undo.UUIDKey, do, undo)
+			check(t, len(do.UUIDKey) == 36, do)
+			if gid, id, _ := strings.Cut(do.Key, "/"); isOld {
+				same := handfast.ServiceCall{GID: gid, Branch: id}
+				check(t, gid == name && do.UUIDKey == same.UUIDKey(), do)
+			} else {
+				check(t, do.Key == do.UUIDKey, do)
+			}
+			postgres.expect(t, name, "aborted")
 		})
-		addReturning(saga, branch{Name: "a"}, 1)
-		settings := handfast.ServiceConfig{Unsigned: true, Logger: config.Logger}
-		served := must(must(handfast.NewService(settings)).Sagas(saga))
-		must(served.Register(t.Context(), client))
-		must(served.Register(t.Context(), client))
-		expectLine()
 	}
 }
 
-func TestAnEditionStartsWithoutTheNode(t *testing.T) {
+func TestAVersionWithoutAnEditionKeepsItsNullSlices(t *testing.T) {
+	name := rand.Text()
+	declare := func(condition string) *handfast.Saga[order] {
+		saga := handfast.NewSaga[order](handfast.SagaConfig{Name: name, Version: 1})
+		addReturning[[]int](saga, branch{Name: "list"}, nil)
+		addReturning(saga, branch{Name: "next", If: condition}, 1)
+		return saga
+	}
+	saga := declare("list == null")
+	expectMistake(t, hf.Worker(quietWorker, saga).Start(t.Context()), "size(list) == 0")
+	storeWithoutEdition(t, declare("ran(list)"), name, "ran(list)", "list == null")
+	node.Worker(t, quietWorker, saga)
+	var next int
+	must(0, must(saga.Run(t.Context(), hf, name, order{})).Output("next", &next))
+	check(t, next == 1, next)
+}
+
+func TestAWorkerRunsNothingForACallWithoutAKey(t *testing.T) {
+	older := roundTripper(func(request *http.Request) (*http.Response, error) {
+		response, err := http.DefaultTransport.RoundTrip(request)
+		if err == nil {
+			body, _ := io.ReadAll(response.Body)
+			_ = response.Body.Close()
+			body = bytes.ReplaceAll(body, []byte(`"key":`), []byte(`"old":`))
+			response.Body = io.NopCloser(bytes.NewReader(body))
+		}
+		return response, err
+	})
+	saga, name := workerSaga()
+	handfast.WorkerStep(saga, branch{Name: "a", Retry: once},
+		func(context.Context, *orderCall) (any, error) { t.Error("it has run"); return nil, nil }, nil)
+	client := must(handfast.New(handfast.Config{URL: node.URL, Transport: older}))
+	worker := client.Worker(quietWorker, saga)
+	must(0, worker.Start(t.Context()))
+	_, err := saga.Run(t.Context(), hf, name, order{})
+	check(t, pausesFor(err, "upgrade all nodes"), err)
+	must(0, worker.Stop(t.Context()))
+}
+
+func TestAWorkerStartsWithoutTheNodeByDefault(t *testing.T) {
 	down := roundTripper(func(*http.Request) (*http.Response, error) { return nil, errOwn })
 	for config, starts := range map[handfast.Config]bool{
-		{}: false, {Edition: 2027}: true, {Edition: 2027, StartOnlyWithNode: true}: false,
+		{}: true, {StartWithoutNode: true}: true, {StartOnlyWithNode: true}: false,
 	} {
 		config.URL, config.Transport, config.Timeout = node.URL, down, -1
 		client := must(handfast.New(config))
@@ -151,44 +164,42 @@ func TestAnEditionStartsWithoutTheNode(t *testing.T) {
 	}
 }
 
-// endedRun returns a saga whose only run has left a row in a new database.
-func endedRun(t *testing.T, own *handfasttest.Node) (*handfast.Saga[order], *server) {
+func TestOnlyAWorkerWithTheOptionRemovesOldRows(t *testing.T) {
+	own := handfasttest.Start(t, handfasttest.Config{})
 	s := createDatabase("ledger", "HANDFAST_TEST_POSTGRES")
 	t.Cleanup(s.drop)
-	saga, name := editionSaga[order](2027)
+	saga, name := workerSaga()
 	handfast.TransactionStep(saga, s.Database, branch{Name: "a"},
 		func(context.Context, *sql.Tx, *orderCall) (any, error) { return nil, nil }, nil)
-	keeping := handfast.WorkerConfig{Logger: quietWorker.Logger, KeepBarrierRows: true}
-	worker := own.Client.Worker(keeping, saga)
-	must(0, worker.Start(t.Context()))
+	watching := roundTripper(func(request *http.Request) (*http.Response, error) {
+		check(t, !strings.HasSuffix(request.URL.Path, "/ended-steps"), "it looks for old rows")
+		return http.DefaultTransport.RoundTrip(request)
+	})
+	client := must(handfast.New(handfast.Config{URL: own.URL, Edition: 2027, Transport: watching}))
+	first := client.Worker(quietWorker, saga)
+	must(0, first.Start(t.Context()))
 	must(saga.Run(t.Context(), own.Client, name, order{}))
 	must(own.Settle(t.Context(), name))
-	must(0, worker.Stop(t.Context()))
-	return saga, s
-}
-
-func TestAnEditionRemovesOldRowsAfterThreeDays(t *testing.T) {
-	own := handfasttest.Start(t, handfasttest.Config{Edition: 2027})
-	saga, s := endedRun(t, own)
-	must(0, own.Advance(t.Context(), 3*24*time.Hour+time.Minute))
-	worker := own.Worker(t, quietWorker, saga)
-	for rows := 1; rows > 0 && worker.Healthy(); {
+	must(0, errors.Join(first.Stop(t.Context()), own.Advance(t.Context(), 73*time.Hour)))
+	// It starts before the worker with the option, so it would also ask first.
+	keeping := client.Worker(quietWorker, saga)
+	must(0, keeping.Start(t.Context()))
+	countRows := func() (rows int) {
 		must(0, s.pool.QueryRow("SELECT count(*) FROM handfast_barrier").Scan(&rows))
+		return rows
+	}
+	check(t, countRows() == 1)
+	removing := quietWorker
+	removing.RemoveBarrierRowsAfter = 72 * time.Hour
+	worker := own.Worker(t, removing, saga)
+	for countRows() > 0 && worker.Healthy() {
+		runtime.Gosched()
 	}
 	check(t, worker.Healthy())
+	must(0, keeping.Stop(t.Context()))
 }
 
-func TestAShortRetentionKeepsTheRowsAndIsLoggedAsInfo(t *testing.T) {
-	settings := map[string]string{"retention_ms": "86400000"}
-	own := handfasttest.Start(t, handfasttest.Config{Edition: 2027, Settings: settings})
-	saga, _ := endedRun(t, own)
-	config, lines := loggedWorker()
-	own.Worker(t, config, saga)
-	line := lines.await("old rows")
-	check(t, hasAll(line, "level=INFO", "RemoveBarrierRowsAfter"), line)
-}
-
-func TestAnEditionAsksForExplicitForms(t *testing.T) {
+func TestANewVersionNeedsExplicitForms(t *testing.T) {
 	type cart struct {
 		Gifts []string `json:"gifts,omitempty"`
 		Gift  []string `json:"gift,omitempty"`
@@ -202,31 +213,29 @@ func TestAnEditionAsksForExplicitForms(t *testing.T) {
 		{ForEach: "input.lines"}:                         "",
 		{ForEach: "input.gifts", If: "has(input.gifts)"}: "",
 	} {
-		for _, edition := range []int{0, 2027} {
-			saga, _ := editionSaga[cart](edition)
-			options.Name = "next"
-			handfast.WorkerStep(saga, branch{Name: "list"}, list, nil)
-			handfast.WorkerStep(saga, *options, list, nil)
-			if _, err := saga.Definition(); edition != 0 && cure != "" {
-				expectMistake(t, err, cure)
-			} else {
-				node.Worker(t, quietWorker, saga)
-				must(saga.Run(t.Context(), hf, "", cart{}))
-			}
+		saga, _ := workerSagaOf[cart]()
+		options.Name = "next"
+		handfast.WorkerStep(saga, branch{Name: "list", Compensation: "none"}, list, nil)
+		handfast.WorkerStep(saga, *options, list, nil)
+		if _, err := saga.Definition(); cure != "" {
+			expectMistake(t, err, cure)
+		} else {
+			node.Worker(t, quietWorker, saga)
+			must(saga.Run(t.Context(), hf, "", cart{}))
 		}
 	}
 }
 
-func TestAnEditionRefusesANullTestOfAStepThatMayNotRun(t *testing.T) {
+func TestANullTestOfAStepThatMayNotRunIsRefused(t *testing.T) {
 	type cart struct{}
 	nothing := func(context.Context, *handfast.SagaCall[cart]) (*int, error) { return nil, nil }
-	declare := func(edition int, condition string) error {
-		saga, _ := editionSaga[cart](edition)
+	declare := func(condition string) error {
+		saga, _ := workerSagaOf[cart]()
 		handfast.WorkerStep(saga, branch{Name: "card", OnRefusal: "continue"}, nothing, nil)
 		handfast.WorkerStep(saga, branch{Name: "bill", If: condition}, nothing, nil)
 		_, err := saga.Definition()
 		return err
 	}
-	expectMistake(t, declare(2027, "card == null"), "refused(card)")
-	check(t, declare(2027, "refused(card)") == nil && declare(0, "card == null") == nil)
+	expectMistake(t, declare("card == null"), "refused(card)")
+	check(t, declare("refused(card)") == nil)
 }

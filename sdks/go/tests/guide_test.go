@@ -57,7 +57,7 @@ func (p *fakeProvider) insure(_ context.Context, call *seatCall) error {
 
 func declareBooking(version int, provider *fakeProvider) *handfast.Saga[seatRequest] {
 	booking := handfast.NewSaga[seatRequest](handfast.SagaConfig{
-		Name: "booking", Version: version, Edition: 2027, Deadline: 24 * time.Hour,
+		Name: "booking", Version: version, Deadline: 24 * time.Hour,
 	})
 	handfast.WorkerStep(booking, handfast.Branch{Name: "charge"}, provider.charge, provider.refund)
 	handfast.AddBranch[any](booking, handfast.Branch{
@@ -73,7 +73,7 @@ func TestAnUnconfirmedBookingIsRefunded(t *testing.T) {
 	provider := newFakeProvider()
 	provider.lostResponses = 2
 	booking := declareBooking(1, provider)
-	node := handfasttest.Start(t, handfasttest.Config{Edition: 2027})
+	node := handfasttest.Start(t, handfasttest.Config{})
 	node.Worker(t, handfast.WorkerConfig{}, booking)
 
 	if _, err := booking.Start(t.Context(), node.Client, "booking-1", seatRequest{}); err != nil {
@@ -88,7 +88,7 @@ func TestAnUnconfirmedBookingIsRefunded(t *testing.T) {
 }
 
 func TestEachRunKeepsItsVersion(t *testing.T) {
-	node := handfasttest.Start(t, handfasttest.Config{Edition: 2027})
+	node := handfasttest.Start(t, handfasttest.Config{})
 	hf, ctx, provider := node.Client, t.Context(), newFakeProvider()
 	first := declareBooking(1, provider)
 	second := declareBooking(2, provider)
@@ -112,11 +112,11 @@ func TestEachRunKeepsItsVersion(t *testing.T) {
 func TestTheOptionsInTheGuidesTables(t *testing.T) {
 	provider := newFakeProvider()
 	child := handfast.NewSaga[seatRequest](handfast.SagaConfig{
-		Name: "post-tickets", Version: 1, Edition: 2027,
+		Name: "post-tickets", Version: 1,
 	})
 	handfast.WorkerStep(child, handfast.Branch{Name: "post"}, provider.charge, provider.refund)
 	saga := handfast.NewSaga[seatRequest](handfast.SagaConfig{
-		Name: "evening", Version: 1, Edition: 2027,
+		Name: "evening", Version: 1,
 	})
 	retry := handfast.Retry{
 		Attempts: 8, Within: time.Hour, First: 2 * time.Second, Cap: time.Minute,
@@ -131,7 +131,7 @@ func TestTheOptionsInTheGuidesTables(t *testing.T) {
 	run := handfast.SagaRun{Name: "post-tickets", GID: "post-{{gid}}", Input: seatRequest{}}
 	handfast.AddBranch[any](saga, handfast.StartBranch("post", run))
 
-	node := handfasttest.Start(t, handfasttest.Config{Edition: 2027})
+	node := handfasttest.Start(t, handfasttest.Config{})
 	node.Worker(t, handfast.WorkerConfig{}, child, saga)
 	must(saga.Start(t.Context(), node.Client, "evening-1", seatRequest{}))
 	for _, gid := range []string{"evening-1", "post-evening-1"} {

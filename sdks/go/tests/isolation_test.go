@@ -127,3 +127,32 @@ func TestOnlyAFunctionInATransactionHasALevel(t *testing.T) {
 	_, err := saga.Definition()
 	expectMistake(t, err, "`a` runs in no transaction", "use read_committed or")
 }
+
+// The level is the connection's own, so the SDK has not been told to expect conflicts.
+func TestACaughtConflictFailsTheAttemptAtTheDefaultLevel(t *testing.T) {
+	const conflict = "DO $$ BEGIN RAISE serialization_failure; END $$"
+	own := must(handfast.NewService(handfast.ServiceConfig{
+		Unsigned: true, Logger: quietWorker.Logger,
+	}))
+	for _, one := range []struct {
+		statement string
+		result    error
+		expected  string
+	}{
+		{conflict, handfast.Refuse("no"), "500 failed"},
+		{conflict, nil, "500 failed"},
+		{"ROLLBACK", handfast.Refuse("no"), "500 failed"},
+		{"INSERT INTO account VALUES (NULL, 0)", handfast.Refuse("no"), "409 refused"},
+	} {
+		handler := postgres.Handler(own,
+			func(_ context.Context, db *sql.Tx, _ *handfast.ServiceCall) (any, error) {
+				must(db.Exec("SAVEPOINT a"))
+				_, err := db.Exec(one.statement)
+				check(t, err != nil, one)
+				_, _ = db.Exec("ROLLBACK TO a")
+				return nil, one.result
+			})
+		answer := answerOf(handler, rand.Text(), "do")
+		check(t, answer == one.expected, one, answer)
+	}
+}

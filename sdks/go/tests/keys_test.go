@@ -19,7 +19,15 @@ import (
 	"handfast"
 )
 
+var sharedKeys = handfast.KeyRule{Caller: []string{"nobody"}}
+
+// behindKeys shares the keys among all callers, unless the last rule says who they are.
 func behindKeys(handler http.HandlerFunc, rules ...handfast.KeyRule) http.Handler {
+	if len(rules) == 0 || rules[len(rules)-1].Route != "" {
+		rules = append(rules, sharedKeys)
+	} else if last := &rules[len(rules)-1]; last.User == nil && last.Caller == nil {
+		last.Caller = sharedKeys.Caller
+	}
 	return must(hf.Idempotency(handler, rand.Text(), rules...))
 }
 
@@ -223,10 +231,10 @@ func TestFailedRequestsToTheNodeLeaveNoKeyUnknown(t *testing.T) {
 		runs++
 		fmt.Fprint(w, strings.Repeat("x", 500))
 	})
-	handler := must(client.Idempotency(work, scope))
+	handler := must(client.Idempotency(work, scope, sharedKeys))
 	check(t, postKeyed(t.Context(), handler, "").Code == 503 && runs == 0)
 	done := postKeyed(t.Context(), handler, "")
 	check(t, done.Code == 200 && done.Header().Get("Idempotency-Stored") == "false", done)
-	again := postKeyed(t.Context(), must(hf.Idempotency(work, scope)), "")
+	again := postKeyed(t.Context(), must(hf.Idempotency(work, scope, sharedKeys)), "")
 	check(t, again.Header().Get("Idempotency-Replayed") == "true" && runs == 1, again)
 }

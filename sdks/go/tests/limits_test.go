@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -158,16 +159,21 @@ func TestAnExternalStepThatOnlyRetriesLaterIsUndoneWhenItsTimeIsOver(t *testing.
 }
 
 func TestAHandlerThatRetriesLaterNamesTheTime(t *testing.T) {
-	handler := postgres.Handler(must(handfast.NewService(handfast.ServiceConfig{Unsigned: true})),
-		func(context.Context, *sql.Tx, *handfast.ServiceCall) (any, error) {
-			return nil, handfast.RetryLater(1500 * time.Millisecond)
-		})
-	var header http.Header
-	answer := answerOf(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		handler.ServeHTTP(w, r)
-		header = w.Header()
-	}), rand.Text(), "do")
-	check(t, answer == "425 in-progress" && header.Get("Retry-After") == "1.5", answer, header)
+	unsigned := must(handfast.NewService(handfast.ServiceConfig{Unsigned: true}))
+	for seconds, after := range map[string]time.Duration{
+		"1.5": 1500 * time.Millisecond, "259200": 72 * time.Hour, "9223372036.855": math.MaxInt64,
+	} {
+		handler := postgres.Handler(unsigned,
+			func(context.Context, *sql.Tx, *handfast.ServiceCall) (any, error) {
+				return nil, handfast.RetryLater(after)
+			})
+		var header http.Header
+		answer := answerOf(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			handler.ServeHTTP(w, r)
+			header = w.Header()
+		}), rand.Text(), "do")
+		check(t, answer == "425 in-progress" && header.Get("Retry-After") == seconds, answer, header)
+	}
 }
 
 func TestRetryingLaterIsAnOrdinaryFailureForAnOlderNode(t *testing.T) {
@@ -191,6 +197,6 @@ func TestRetryingLaterIsAnOrdinaryFailureForAnOlderNode(t *testing.T) {
 	worker := must(handfast.New(handfast.Config{URL: older.URL})).Worker(quietWorker, saga)
 	must(0, worker.Start(t.Context()))
 	_, err := saga.Run(t.Context(), hf, name, order{})
-	check(t, abortsFor(err, "no quota: retry after 0s"), err)
+	check(t, pausesFor(err, "no quota: retry after 0s"), err)
 	must(0, worker.Stop(t.Context()))
 }

@@ -40,7 +40,7 @@ func Example_transaction() {
 	ctx, pool, url := context.Background(), postgres.pool, node.URL
 	must(pool.Exec("INSERT INTO account VALUES ('alice', 100)"))
 
-	hf, err := handfast.New(handfast.Config{URL: url, Edition: 2027, Token: os.Getenv("TOKEN")})
+	hf, err := handfast.New(handfast.Config{URL: url, Token: os.Getenv("TOKEN")})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -256,7 +256,7 @@ func Example_worker() {
 	}
 	type Call = handfast.SagaCall[Order]
 	order := handfast.NewSaga[Order](handfast.SagaConfig{
-		Name: "checkout", Version: 1, Edition: 2027,
+		Name: "checkout", Version: 1,
 	})
 
 	charge := handfast.WorkerStep(order, handfast.Branch{Name: "charge", Timeout: 10 * time.Minute},
@@ -267,7 +267,7 @@ func Example_worker() {
 			return provider.Refund(ctx, call.Key)
 		})
 
-	hf, err := handfast.New(handfast.Config{URL: url, Edition: 2027})
+	hf, err := handfast.New(handfast.Config{URL: url})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -295,7 +295,7 @@ func Example_saga() {
 	}
 	type Call = handfast.SagaCall[Order]
 	order := handfast.NewSaga[Order](handfast.SagaConfig{
-		Name: "order", Version: 1, Edition: 2027, Resource: "shop", Deadline: 96 * time.Hour,
+		Name: "order", Version: 1, Resource: "shop", Deadline: 96 * time.Hour,
 	})
 	debit := func(ctx context.Context, db *sql.Tx, id string, amount int64) (int64, error) {
 		return pgsql.New(db).Debit(ctx, pgsql.DebitParams{ID: id, Amount: amount})
@@ -349,7 +349,6 @@ func Example_saga() {
 
 func TestTimeout(t *testing.T) {
 	node := handfasttest.Start(t, handfasttest.Config{
-		Edition:   2027,
 		Resources: map[string]string{"shop": "service+" + shopURL},
 	})
 	wait := handfast.Branch{Name: "payment", Kind: handfast.Wait, Signal: "paid", Within: time.Hour}

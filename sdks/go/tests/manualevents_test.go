@@ -86,7 +86,8 @@ func Example_idempotency() {
 	mux.HandleFunc("POST /pay", func(http.ResponseWriter, *http.Request) { fmt.Println("paid") })
 
 	rule := handfast.KeyRule{Route: "POST /pay", KeyRequired: true}
-	handler, err := hf.Idempotency(mux, "shop", rule)
+	callers := handfast.KeyRule{Caller: []string{"x-api-key"}}
+	handler, err := hf.Idempotency(mux, "shop", rule, callers)
 	if err != nil {
 		log.Fatal(err)
 	}

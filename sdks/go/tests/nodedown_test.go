@@ -39,7 +39,9 @@ func TestAnApplicationStartsWithoutItsNode(t *testing.T) {
 	config, lines := loggedWorker()
 	served := sagasOnRoute("on-route", "shop", quietWorker.Logger)
 
-	strict := must(handfast.New(handfast.Config{URL: own.URL, Timeout: -1}))
+	strict := must(handfast.New(handfast.Config{
+		URL: own.URL, Timeout: -1, StartOnlyWithNode: true,
+	}))
 	_, err := served.Register(ctx, strict)
 	for _, err := range []error{
 		err, strict.Worker(quietWorker, saga).Start(ctx),
@@ -48,7 +50,7 @@ func TestAnApplicationStartsWithoutItsNode(t *testing.T) {
 		check(t, errors.Is(err, handfast.ErrUnreachable), err)
 	}
 
-	client := must(handfast.New(handfast.Config{URL: own.URL, StartWithoutNode: true}))
+	client := must(handfast.New(handfast.Config{URL: own.URL}))
 	defer client.Close()
 	worker, stopped := client.Worker(config, saga), client.Worker(quietWorker, saga)
 	must(0, errors.Join(worker.Start(ctx), stopped.Start(ctx), stopped.Stop(ctx)))

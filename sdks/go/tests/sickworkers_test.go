@@ -76,7 +76,7 @@ func TestATypeThatADeploymentHasBrokenCancelsNoRunThatPauses(t *testing.T) {
 	type call = handfast.SagaCall[ruledInput]
 	for _, onExhausted := range []string{"", "abort"} {
 		name := rand.Text()
-		config := handfast.SagaConfig{Name: name, Version: 1, OnExhausted: "pause"}
+		config := handfast.SagaConfig{Name: name, Version: 1}
 		saga := handfast.NewSaga[ruledInput](config)
 		first := handfast.WorkerStep(saga, branch{Name: "first", Retry: once},
 			func(context.Context, *call) (ruledOutput, error) { return "kept", nil }, nil)
@@ -104,9 +104,9 @@ func TestATypeThatADeploymentHasBrokenCancelsNoRunThatPauses(t *testing.T) {
 			check(t, ok && strings.Contains(paused.Exception, "a new rule"), part, err)
 			must(0, hf.Cancel(t.Context(), name+part, ""))
 		}
-		// No function has accepted this input, so the fault is the caller's.
+		// No function has accepted this input, but the validator may be wrong all the same.
 		_, err := hf.RunSaga(t.Context(), handfast.SagaRun{Name: name, Input: ruledInput{}})
-		check(t, isRefused(err), err)
+		check(t, pausesFor(err, "`input` does not fit"), err)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"log"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -125,27 +124,6 @@ func TestAWrongStartAbortsEvenIfItIsIgnored(t *testing.T) {
 		_, err := hf.Transaction(t.Context(), handfast.Request{}, block)
 		check(t, abortsFor(err, culprit), err)
 	}
-}
-
-func TestTheClientsOwnStartWarnsOnceInsideABlock(t *testing.T) {
-	lines := make(logLines, 1000)
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(lines)
-	run := handfast.SagaRun{Name: rand.Text()}
-	var ended context.Context
-	block := func(ctx context.Context, _ *handfast.Tx) error {
-		ended = context.WithoutCancel(ctx)
-		_, _ = hf.StartSaga(ctx, run)
-		_, _ = hf.RunSaga(ctx, run)
-		return nil
-	}
-	must(hf.Transaction(t.Context(), handfast.Request{}, block))
-	_, _ = hf.StartSaga(ended, handfast.SagaRun{Name: rand.Text()})
-	var text string
-	for len(lines) > 0 {
-		text += <-lines
-	}
-	check(t, strings.Count(text, "Tx.StartSaga") == 1 && strings.Contains(text, run.Name), text)
 }
 
 func TestOnlyANodeForDevelopmentReplacesAVersion(t *testing.T) {

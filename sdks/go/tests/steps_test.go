@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -165,4 +166,29 @@ func TestAnItemThatDoesNotFitLeavesNothingToUndo(t *testing.T) {
 	aborted, ok := errors.AsType[*handfast.AbortedError](runSaga(t, saga, name))
 	check(t, ok && strings.Contains(string(aborted.Body), `"bad_input"`), aborted)
 	postgres.expect(t, name, "aborted")
+}
+
+func TestAnUndoIsStuckIfItsStepsOutputCouldNotBeRecorded(t *testing.T) {
+	for cause, output := range map[string]any{
+		"NaN": math.NaN(), "": strings.Repeat("x", 300<<10),
+	} {
+		inWorkerAndOnRoute(t, func(
+			t *testing.T, saga *handfast.Saga[order], name string, serve func() logLines,
+		) {
+			handfast.ExternalStep(saga, postgres.Database, branch{Name: "card", Retry: once},
+				returning(output),
+				func(context.Context, *orderCall, *any) error {
+					t.Error("the undo has run without its output")
+					return nil
+				})
+			handfast.ExternalStep(saga, postgres.Database, branch{Name: "ship"},
+				func(context.Context, *orderCall) (any, error) { return nil, handfast.Refuse("no") },
+				nil)
+			serve()
+			mustStart(saga.Start(t.Context(), hf, name, order{}))
+			postgres.expect(t, name, "aborting")
+			shown := responseText(http.Get(node.URL + "/v1/transactions/" + name))
+			check(t, hasAll(shown, `"stuck"`, cause), shown)
+		})
+	}
 }

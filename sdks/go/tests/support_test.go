@@ -218,6 +218,12 @@ func abortsFor(err error, culprit string) bool {
 	return is[*handfast.AbortedError](err) && strings.Contains(err.Error(), culprit)
 }
 
+// pausesFor reports whether err is a pause whose exception names the culprit.
+func pausesFor(err error, culprit string) bool {
+	paused, ok := errors.AsType[*handfast.PausedError](err)
+	return ok && strings.Contains(paused.Exception, culprit)
+}
+
 func expectMail(t *testing.T, gid string, types ...string) {
 	t.Helper()
 	if found := mailOf(gid); !slices.Equal(found, types) {

@@ -215,7 +215,23 @@ func TestAValueThatWouldChangeIsRefusedWithItsName(t *testing.T) {
 	expectRefusal(t, masked("secret"), "`input.It`")
 	expectRefusal(t, "\xff", "`input.It`")
 	expectRefusal(t, []float64{math.NaN()}, "`input.It.0`")
-	expectRefusal(t, new(big.Int).Lsh(big.NewInt(3), 99), "It: the node would round")
 	expectRefusal[fmt.Stringer](t, time.Second, "`input.It` is the interface")
 	expectRefusal(t, map[float64]int{}, "the keys of `input.It`")
+}
+
+func TestLongNumbersArriveWithAllDigits(t *testing.T) {
+	type payment struct {
+		Amount json.Number
+		Count  *big.Int
+		Lines  []int
+	}
+	saga, name, seen := echo[payment](t, "Lines")
+	sent := payment{"99999999999999.99", new(big.Int).Lsh(big.NewInt(3), 99), []int{}}
+	if _, err := saga.Run(t.Context(), hf, name, sent); err != nil {
+		t.Fatal(err)
+	}
+	for range 3 {
+		found := <-seen
+		check(t, found.Amount == sent.Amount && found.Count.Cmp(sent.Count) == 0, found)
+	}
 }

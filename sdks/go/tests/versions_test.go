@@ -21,7 +21,7 @@ type ticket struct {
 
 func declareTicket[In any](version int) *handfast.Saga[In] {
 	saga := handfast.NewSaga[In](handfast.SagaConfig{
-		Name: "ticket", Version: version, Edition: 2027,
+		Name: "ticket", Version: version,
 	})
 	handfast.WorkerDelivery(saga, handfast.Branch{Name: "print"},
 		func(context.Context, *handfast.SagaCall[In]) error { return nil })
@@ -30,7 +30,7 @@ func declareTicket[In any](version int) *handfast.Saga[In] {
 
 func declareEvening(version, ticketVersion int) *handfast.Saga[seatRequest] {
 	saga := handfast.NewSaga[seatRequest](handfast.SagaConfig{
-		Name: "evening", Version: version, Edition: 2027,
+		Name: "evening", Version: version,
 	})
 	run := handfast.SagaRun{
 		Name: "ticket", Version: ticketVersion, GID: "ticket-{{gid}}", Input: ticketV1{Seat: "A1"},
@@ -40,7 +40,7 @@ func declareEvening(version, ticketVersion int) *handfast.Saga[seatRequest] {
 }
 
 func TestAnOldVersionKeepsItsOwnInputType(t *testing.T) {
-	node := handfasttest.Start(t, handfasttest.Config{Edition: 2027})
+	node := handfasttest.Start(t, handfasttest.Config{})
 	node.Worker(t, quietWorker, declareTicket[ticketV1](1))
 	sharing := node.Client.Worker(quietWorker, declareTicket[ticket](1), declareTicket[ticket](2))
 	expectMistake(t, sharing.Start(t.Context()), "ticket@1", "copy of the input type")
@@ -52,7 +52,7 @@ func TestAnOldVersionKeepsItsOwnInputType(t *testing.T) {
 }
 
 func TestAnOldParentKeepsStartingItsOldChild(t *testing.T) {
-	node := handfasttest.Start(t, handfasttest.Config{Edition: 2027})
+	node := handfasttest.Start(t, handfasttest.Config{})
 	hf, ctx := node.Client, t.Context()
 	node.Worker(t, quietWorker, declareTicket[ticketV1](1), declareTicket[ticket](2))
 	node.Worker(t, quietWorker, declareEvening(1, 1))

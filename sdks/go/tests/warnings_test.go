@@ -63,6 +63,7 @@ func hasAll(line string, texts ...string) bool {
 }
 
 func addReturning[Out any](saga *handfast.Saga[order], options branch, output Out) {
+	options.Compensation = "none"
 	handfast.ExternalStep(saga, postgres.Database, options, returning(output), nil)
 }
 

@@ -20,13 +20,14 @@ type join struct {
 
 // action is application code whose error is ignored.
 type action struct {
-	ID, Do, Join, Statement, Resource, Type, URL string
+	ID, Do, Join, Statement, Resource, Type, URL, Saga, GID string
 
 	Data      object
 	Templates map[string][2]string
 	Actions   []action
 	Beside    []action
 	Fail      bool
+	Outside   bool
 	Body      json.RawMessage
 	Times     int
 	Report    *bool
@@ -34,6 +35,7 @@ type action struct {
 
 // actions runs those of one block, and is the fields that they add to a result.
 type actions struct {
+	client    *handfast.Client
 	tx        *handfast.Tx
 	isLiteral bool
 	// By their resources. That of an outbox has none.
@@ -42,9 +44,10 @@ type actions struct {
 	statuses, responses []any
 }
 
-func newActions(tx *handfast.Tx, isLiteral bool) *actions {
+func newActions(client *handfast.Client, tx *handfast.Tx, isLiteral bool) *actions {
 	return &actions{
-		tx: tx, isLiteral: isLiteral, sessions: map[string]session{}, raised: []string{},
+		client: client, tx: tx, isLiteral: isLiteral,
+		sessions: map[string]session{}, raised: []string{},
 	}
 }
 
@@ -80,7 +83,13 @@ func (a *actions) run(ctx context.Context, all []action) {
 
 func (a *actions) runOne(ctx context.Context, one action) error {
 	db := a.sessions[one.Join]
+	if one.Outside {
+		ctx = handfast.OutsideTransaction(ctx)
+	}
 	switch one.Do {
+	case "start_saga":
+		_, err := a.client.StartSaga(ctx, handfast.SagaRun{Name: one.Saga, GID: one.GID})
+		return err
 	case "sql":
 		return db.exec(ctx, one.Statement)
 	case "commit":

@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"reflect"
 	"strings"
 	"time"
@@ -25,13 +24,8 @@ func (c *command) branches() (all []handfast.Branch) {
 }
 
 // isLiteral says which strings the program marks as templates. The SDK has no such option, because
-// only a Template is one, so an application with an edition has the type string for its texts.
-func (c *command) isLiteral() bool {
-	if c.Literal != nil {
-		return *c.Literal
-	}
-	return os.Getenv("HANDFAST_TEST_EDITION") != ""
-}
+// only a Template is one.
+func (c *command) isLiteral() bool { return c.Literal == nil || *c.Literal }
 
 func fill(target reflect.Value, value any, isLiteral bool) {
 	text, isText := value.(string)

@@ -33,6 +33,7 @@ type command struct {
 	Requests    []outboxRequest
 	Input, Data any
 	Ask         struct{ Resource, Call string }
+	Keys        *keySettings
 	Attempts    int
 	Concurrency int
 
@@ -122,9 +123,6 @@ func (c *command) run() (any, error) {
 func (c *command) client(transport http.RoundTripper) *handfast.Client {
 	config := handfast.Config{URL: os.Getenv("HANDFAST_URL"), Transport: transport}
 	config.FailFast = c.FailFast
-	if edition := os.Getenv("HANDFAST_TEST_EDITION"); edition != "" {
-		must(json.Unmarshal([]byte(edition), &config.Edition))
-	}
 	if chosen := c.StartWithoutNode; chosen != nil {
 		config.StartWithoutNode, config.StartOnlyWithNode = *chosen, !*chosen
 	}

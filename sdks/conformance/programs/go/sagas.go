@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"math"
 	"net/http"
 	"os"
 	"strings"
@@ -91,10 +92,23 @@ func (c *command) declare(saga codeSaga) *handfast.Saga[order] {
 			delete(fields, own)
 		}
 		hooked.branch = branchOf(fields, false)
-		hooked.branch.Timeout, _ = time.ParseDuration(timeout)
+		hooked.branch.Timeout = timeoutOf(timeout)
 		db.addFunction(declared, kind, hooked)
 	}
 	return declared.Saga
+}
+
+// timeoutOf stands for the application, because the SDK takes no texts of durations. For a text that
+// it cannot read, it returns a negative time, which the SDK refuses.
+func timeoutOf(text string) time.Duration {
+	if text == "1 month" {
+		return 2_630_016 * time.Second
+	}
+	timeout, err := time.ParseDuration(cmp.Or(text, "0"))
+	if err != nil {
+		return -1
+	}
+	return timeout
 }
 
 func (d typedDatabase[T]) addFunction(saga *sagaDeclaration, kind string, f hookedFunction) {
@@ -157,7 +171,6 @@ func (f hookedFunction) describe(call *sagaCall, given object) []byte {
 	}
 	given["version"], given["step"], given["outputs"] = f.saga.version, f.branch.Name, outputs
 	given["gid"], given["key"], given["input"] = call.GID, call.Key, call.Input
-	given["uuid_key"] = call.UUIDKey
 	if given["reason"] = call.Reason; f.branch.ForEach != "" {
 		var item any
 		must(call.Item(&item))
@@ -212,6 +225,7 @@ func (f hookedFunction) run(
 		Status         int
 		Fail, Later    bool
 		Swallow        bool
+		BadOutput      bool   `json:"bad_output"`
 		RetryLater     *int64 `json:"retry_later_ms"`
 	}
 	must(json.NewDecoder(response.Body).Decode(&told))
@@ -241,6 +255,8 @@ func (f hookedFunction) run(
 		return nil, fail(told.Status)
 	case told.Later:
 		return nil, handfast.ErrLater
+	case told.BadOutput:
+		return math.NaN(), nil
 	case told.Output == nil:
 		return nil, nil
 	}

@@ -19,6 +19,28 @@ type routes struct {
 	service *handfast.Service
 }
 
+type keySettings struct {
+	Caller    []string
+	User      string
+	IfUnknown string `json:"if_unknown"`
+}
+
+func (k *keySettings) rules() []handfast.KeyRule {
+	if k == nil {
+		return []handfast.KeyRule{{Caller: []string{"nobody"}}}
+	}
+	last := handfast.KeyRule{Caller: k.Caller}
+	if k.User != "" {
+		last.User = func(r *http.Request) string { return r.Header.Get(k.User) }
+	}
+	if k.IfUnknown == "" {
+		return []handfast.KeyRule{last}
+	}
+	own := last
+	own.Route, own.IfUnknown = "POST /keyed", k.IfUnknown
+	return []handfast.KeyRule{own, last}
+}
+
 func (c *command) serve(ctx context.Context, hf *handfast.Client) (any, error) {
 	service, err := handfast.NewService(handfast.ServiceConfig{Secrets: []string{c.Secret}})
 	if err != nil {
@@ -26,8 +48,8 @@ func (c *command) serve(ctx context.Context, hf *handfast.Client) (any, error) {
 	}
 	all := &routes{http.NewServeMux(), hf, service}
 	databaseAt(c.Database).serveSteps(all)
-	all.Handle("/joined", hf.Joining(http.HandlerFunc(joined)))
-	once, err := hf.Idempotency(keyed(databaseAt(c.Database)), "conformance")
+	all.Handle("/joined", hf.Joining(http.HandlerFunc(all.joined)))
+	once, err := hf.Idempotency(keyed(databaseAt(c.Database)), "conformance", c.Keys.rules()...)
 	if err != nil {
 		return nil, err
 	}
@@ -50,15 +72,15 @@ func (c *command) listen(ctx context.Context, handler http.Handler) (any, error)
 func (d typedDatabase[T]) serveSteps(all *routes) {
 	work := func(ctx context.Context, db T, call *handfast.ServiceCall) (any, error) {
 		var body struct {
-			SQL          []string
-			Refuse, Fail bool
-			Status       int
-			Output       any
+			SQL                   []string
+			Refuse, Fail, Swallow bool
+			Status                int
+			Output                any
 		}
 		if err := call.Decode(&body); err != nil {
 			return nil, err
 		}
-		switch err := d.sessionOf(db).execAll(ctx, body.SQL, false); {
+		switch err := d.sessionOf(db).execAll(ctx, body.SQL, body.Swallow); {
 		case err != nil:
 			return nil, err
 		case body.Refuse:
@@ -95,7 +117,7 @@ func keyed(db database) http.HandlerFunc {
 	}
 }
 
-func joined(w http.ResponseWriter, r *http.Request) {
+func (all *routes) joined(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Joins    []join
 		Actions  []action
@@ -111,7 +133,7 @@ func joined(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	ctx := r.Context()
-	done := newActions(handfast.TxFrom(ctx), true)
+	done := newActions(all.client, handfast.TxFrom(ctx), true)
 	stop("opened")
 	if err := done.join(ctx, body.Joins, false, stop); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)

@@ -91,7 +91,7 @@ func (c *command) wait(ctx context.Context, hf *handfast.Client) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, ms(c.Wait))
 	defer cancel()
 	result, err := hf.Wait(ctx, c.GID)
-	return shown(result, err, stepsOf(c.GID, err)...)
+	return shown(result, err, stepsOf(result.GID, err)...)
 }
 
 func (c *command) signal(ctx context.Context, hf *handfast.Client) (any, error) {
@@ -109,9 +109,9 @@ func (c *command) cancelRun(ctx context.Context, hf *handfast.Client) (any, erro
 func (c *command) session(ctx context.Context, hf *handfast.Client) (any, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	done, runs := newActions(nil, true), 0
+	done, runs := newActions(hf, nil, true), 0
 	block := func(ctx context.Context, tx *handfast.Tx) error {
-		done, runs = newActions(tx, c.isLiteral()), runs+1
+		done, runs = newActions(hf, tx, c.isLiteral()), runs+1
 		c.stop("opened")
 		err := done.join(ctx, c.Joins, c.Swallow, c.stop)
 		for _, branch := range c.branches() {
@@ -175,7 +175,7 @@ func (c *command) outbox(ctx context.Context, _ *handfast.Client) (any, error) {
 		Ask:      handfast.Ask{Resource: c.Ask.Resource, Call: call},
 		Branches: []handfast.Branch{{Name: "tell", Resource: c.Resource, Message: message}},
 	}
-	done := newActions(nil, c.isLiteral())
+	done := newActions(hf, nil, c.isLiteral())
 	work := func(ctx context.Context, local session, tx *handfast.Tx) error {
 		done.tx, done.sessions[""] = tx, local
 		if err := local.execAll(ctx, c.SQL, false); err != nil {

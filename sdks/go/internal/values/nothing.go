@@ -16,7 +16,7 @@ func IsMarkedNothing(text []byte) bool { return nothingMark.Match(text) }
 
 // IsNothing reports whether the whole output of the step with this name is null instead of empty.
 // A nil map is, like a nil pointer. A nil slice is if a condition compares the output with null.
-func IsNothing(output any, name string, conditions func() []string) bool {
+func IsNothing(output any, name string, conditions []string) bool {
 	value := reflect.ValueOf(output)
 	if kind := value.Kind(); kind != reflect.Map && kind != reflect.Slice {
 		return false
@@ -27,5 +27,5 @@ func IsNothing(output any, name string, conditions func() []string) bool {
 	if value.Kind() == reflect.Map {
 		return true
 	}
-	return frozen.TestsForNull(conditions(), name)
+	return frozen.TestsForNull(conditions, name)
 }

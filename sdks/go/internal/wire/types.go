@@ -845,6 +845,7 @@ type Transaction struct {
 	Join         string                 `json:"join,omitzero"`
 	Joinable     bool                   `json:"joinable,omitzero"`
 	Labels       map[string]string      `json:"labels,omitempty"`
+	LaterTry     string                 `json:"later_try,omitzero"`
 	Locks        []string               `json:"locks,omitempty"`
 	Outcome      string                 `json:"outcome"`
 	Parent       string                 `json:"parent,omitzero"`
@@ -909,6 +910,7 @@ type WorkerCall struct {
 	Branch  string            `json:"branch"`
 	GID     string            `json:"gid"`
 	Headers map[string]string `json:"headers"`
+	Key     string            `json:"key,omitzero"`
 	Lease   string            `json:"lease"`
 	Saga    string            `json:"saga"`
 	Step    string            `json:"step"`
