@@ -27,7 +27,8 @@ rule = Rule(
     retry=[500, 503],
     lease_ms=5000,
 )
-app.add_middleware(AsgiMiddleware, hf=hf, service="booking", rules=[rule])
+# This office has no logins, so all customers share one set of keys.
+app.add_middleware(AsgiMiddleware, hf=hf, service="booking", rules=[rule], caller=["nobody"])
 
 Text = Annotated[str, Field(min_length=1, max_length=64, pattern=r"^[^\x00-\x1f]*$")]
 

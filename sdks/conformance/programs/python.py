@@ -27,6 +27,7 @@ from python_api import (
     OwnError,
     callback,
     client,
+    commit_alone,
     done,
     entered,
     execute,
@@ -41,6 +42,7 @@ from python_api import (
 
 import handfast
 from handfast import barrier, fence, json
+from handfast.idempotency import AsgiMiddleware, Rule, WsgiMiddleware
 
 
 def outcome_of(end: Any) -> Json:
@@ -272,14 +274,18 @@ async def project(hf: Any, command: Json) -> Json:
     return {"done": True}
 
 
-async def step(call: handfast.Call, db: Any) -> Any:
-    body = call.json or {}
-    await execute(db, body.get("sql", []))
-    if body.get("refuse"):
-        raise handfast.Refused({"refused": True})
-    if body.get("fail"):
-        raise python_sagas.error_of(body)
-    return body.get("output")
+def step_in(database: str) -> Callable[..., Any]:
+    async def step(call: handfast.Call, db: Any) -> Any:
+        body = call.json or {}
+        await execute(db, body.get("sql", []), body.get("swallow", False))
+        await commit_alone(database, body.get("pool_sql", []), body)
+        if body.get("refuse"):
+            raise handfast.Refused({"refused": True})
+        if body.get("fail"):
+            raise python_sagas.error_of(body)
+        return body.get("output")
+
+    return step
 
 
 async def accept(call: handfast.Call, db: Any) -> Any:
@@ -287,10 +293,25 @@ async def accept(call: handfast.Call, db: Any) -> Any:
     return handfast.LATER
 
 
-async def keyed(source: Any, body: bytes) -> Json:
+async def keyed(hf: Any, source: Any, data: bytes) -> Json:
+    body = json.loads(data)
     async with entered(source.begin()) as db:
-        await execute(db, json.loads(body)["sql"])
+        await execute(db, body["sql"])
+    if "lock" in body:
+        async with entered(hf.lock(body["lock"], wait=0)):
+            pass
     return {"nonce": uuid.uuid4().hex}
+
+
+def key_options(command: Json, header_of: Callable[[Any, str], str | None]) -> Json:
+    keys = command.get("keys", {"caller": ["nobody"]})
+    options = {"caller": keys.get("caller")}
+    if "user" in keys:
+        options["user"] = lambda request: header_of(request, keys["user"])
+    if "if_unknown" in keys:
+        rule = Rule(route="POST /keyed", if_unknown=keys["if_unknown"], caller=keys.get("caller"))
+        options["rules"] = [rule]
+    return options
 
 
 async def joined(tx: Any, body: Json, headers: Any) -> tuple[Any, int]:
@@ -315,13 +336,13 @@ async def joined(tx: Any, body: Json, headers: Any) -> tuple[Any, int]:
     return sent, body.get("status", 200)
 
 
-def serve_flask(hf: Any, source: Any, secret: bytes) -> int:
+def serve_flask(hf: Any, command: Json) -> int:
     import flask
 
     from handfast.flask import Steps, joins
-    from handfast.idempotency import WsgiMiddleware
 
-    app, steps = flask.Flask("conformance"), Steps(source, secret=secret)
+    source, step = sessions(command["database"]), step_in(command["database"])
+    app, steps = flask.Flask("conformance"), Steps(source, secret=command["secret"].encode())
     for name in ("do", "undo"):
         app.post(f"/{name}", endpoint=name)(steps.handler(callback(step)))
     app.get("/ask")(steps.ask)
@@ -336,17 +357,18 @@ def serve_flask(hf: Any, source: Any, secret: bytes) -> int:
     def called(tx: handfast.Joined) -> tuple[Any, int]:
         return run_blocking(joined(tx, flask.request.json, flask.request.headers))
 
-    app.post("/keyed")(lambda: (run_blocking(keyed(source, flask.request.get_data())), 201))
-    return listen(WsgiMiddleware(app, hf, "conformance"))
+    app.post("/keyed")(lambda: (run_blocking(keyed(hf, source, flask.request.get_data())), 201))
+    options = key_options(command, lambda environ, name: flask.Request(environ).headers.get(name))
+    return listen(WsgiMiddleware(app, hf, "conformance", **options))
 
 
-def serve_fastapi(hf: Any, source: Any, secret: bytes) -> int:
+def serve_fastapi(hf: Any, command: Json) -> int:
     import fastapi
 
     from handfast.fastapi import Steps, joins
-    from handfast.idempotency import AsgiMiddleware
 
-    app, steps = fastapi.FastAPI(), Steps(source, secret=secret)
+    source, step = sessions(command["database"]), step_in(command["database"])
+    app, steps = fastapi.FastAPI(), Steps(source, secret=command["secret"].encode())
     for name in ("do", "undo"):
         app.post(f"/{name}")(steps.handler(step))
     app.get("/ask")(steps.ask)
@@ -366,15 +388,16 @@ def serve_fastapi(hf: Any, source: Any, secret: bytes) -> int:
 
     @app.post("/keyed", status_code=201)
     async def _(request: fastapi.Request) -> Json:
-        return await keyed(source, await request.body())
+        return await keyed(hf, source, await request.body())
 
-    return listen(AsgiMiddleware(app, hf, "conformance"))
+    options = key_options(command, lambda scope, name: fastapi.Request(scope).headers.get(name))
+    return listen(AsgiMiddleware(app, hf, "conformance", **options))
 
 
 async def serve(hf: Any, command: Json) -> Json:
     await install(barrier, command["database"])
     serve_in = serve_fastapi if IS_ASYNC else serve_flask
-    return {"port": serve_in(hf, sessions(command["database"]), command["secret"].encode())}
+    return {"port": serve_in(hf, command)}
 
 
 async def apply_flow(hf: Any, command: Json) -> Json:

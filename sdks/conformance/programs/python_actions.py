@@ -5,7 +5,19 @@ import contextlib
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from python_api import IS_ASYNC, Json, OwnError, done, entered, execute, http, run_blocking
+from python_api import (
+    IS_ASYNC,
+    Json,
+    OwnError,
+    client,
+    commit_alone,
+    done,
+    entered,
+    execute,
+    http,
+    outside_if_told,
+    run_blocking,
+)
 
 import handfast
 
@@ -26,8 +38,14 @@ class Actions:
                 self.report["raised"].append(action["id"])
 
     async def _run_one(self, action: Json, db: Any) -> None:
-        if action["do"] == "sql":
-            await execute(db, [action["statement"]])
+        if action["do"] == "sql" and "database" in action:
+            await commit_alone(action["database"], [action["statement"]], action)
+        elif action["do"] == "sql":
+            with outside_if_told(action):
+                await execute(db, [action["statement"]])
+        elif action["do"] == "start_saga":
+            with outside_if_told(action):
+                await done(client(10_000).start_saga(action["saga"], None, action["gid"]))
         elif action["do"] == "deliver":
             data = action["data"]
             for field, (text, template) in action.get("templates", {}).items():

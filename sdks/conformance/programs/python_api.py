@@ -107,6 +107,18 @@ async def execute(db: Any, statements: list[str], swallow: bool = False) -> None
             await done(connection.exec_driver_sql(text, None, {"no_parameters": True}))
 
 
+def outside_if_told(told: Json) -> contextlib.AbstractContextManager[None]:
+    return handfast.outside_transaction() if told.get("outside") else contextlib.nullcontext()
+
+
+async def commit_alone(url: str, statements: list[str], told: Json) -> None:
+    """Writes as code does that knows nothing of the block or step around it."""
+    if statements:
+        with outside_if_told(told):
+            async with entered(sessions(url).begin()) as db:
+                await execute(db, statements)
+
+
 def listen(app: Any) -> int:
     """Serves an application of ASGI or WSGI until the program ends, and returns its port."""
     if IS_ASYNC:

@@ -15,6 +15,7 @@ from python_api import (
     OwnError,
     callback,
     client,
+    commit_alone,
     done,
     entered,
     execute,
@@ -80,10 +81,10 @@ async def fall_sick(told: Json) -> None:
         await done(client(60_000).start_saga(child["saga"], None, child["gid"]))
 
 
-def function(hook: str, place: Json, branch: Json) -> Any:
+def function(command: Json, place: Json, branch: Json) -> Any:
     """A function whose parameters are those that this branch needs."""
 
-    needs = branch.get("needs", [])
+    hook, needs = command.get("hook", ""), branch.get("needs", [])
 
     async def work(given: Json) -> Any:
         db, input = given.pop("db", None), given["input"]
@@ -96,6 +97,7 @@ def function(hook: str, place: Json, branch: Json) -> Any:
         if "end" in told:
             with contextlib.suppress(Exception):
                 await done(getattr(db, told["end"])())
+        await commit_alone(command["database"], told.get("pool_sql", []), told)
         await fall_sick(told)
         if "pause" in told:
             await done(http().get(told["pause"]))
@@ -105,12 +107,14 @@ def function(hook: str, place: Json, branch: Json) -> Any:
             raise handfast.Refused(told["refuse"])
         if told.get("fail"):
             raise error_of(told)
+        if told.get("bad_output"):
+            return object()
         return handfast.LATER if told.get("later") else told.get("output")
 
     async def awaited(**given: Any) -> Any:
         return await work(given)
 
-    names = ["input", "gid", "key", "uuid_key", *needs]
+    names = ["input", "gid", "key", *needs]
     names += ["db"] * (branch["function"] != "external")
     names += ["item", "index"] * ("for_each" in branch) + ["output"] * (place["call"] == "undo")
     names += ["reason"] * (branch["function"] == "after_abort")
@@ -136,11 +140,11 @@ def declare(command: Json, declared: Json) -> handfast.Saga:
         options = {"only_if" if name == "if" else name: value for name, value in branch.items()}
         if "function" in branch:
             options = {k: v for k, v in options.items() if k not in ("function", "needs", "undo")}
-            hook, place = command.get("hook", ""), {"version": saga.version, "step": branch["name"]}
+            place = {"version": saga.version, "step": branch["name"]}
             decorate = getattr(saga, branch["function"])(**options)
-            step = decorate(function(hook, place | {"call": "do"}, branch))
+            step = decorate(function(command, place | {"call": "do"}, branch))
             if branch.get("undo"):
-                step.undo(function(hook, place | {"call": "undo"}, branch))
+                step.undo(function(command, place | {"call": "undo"}, branch))
         elif options.pop("kind", None) == "wait":
             saga.wait(**options)
         else:

@@ -66,9 +66,7 @@ class App:
     def __init__(self, world, library, db):
         self.database, self.node, self.bus = world
         self.library, self.db = library, db
-        self.hf = (AsyncHandfast if "async" in library else Handfast)(
-            self.node.url, literal_strings=True
-        )
+        self.hf = (AsyncHandfast if "async" in library else Handfast)(self.node.url)
         self.gid = uuid.uuid4().hex
         self.bus.answer = lambda _: (200, {})
 

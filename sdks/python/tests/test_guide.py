@@ -11,11 +11,6 @@ from sqlalchemy.orm import sessionmaker
 from handfast import BadRequest, Saga, Template, outbox_table
 
 
-@pytest.fixture
-def handfast_options():
-    return {"edition": 2027}
-
-
 class FakeProvider:
     def __init__(self):
         self.charges = set()  # by idempotency key
@@ -30,7 +25,7 @@ class FakeProvider:
 
 
 def declare_booking(version, provider):
-    booking = Saga("booking", version=version, edition=2027, deadline="1d")
+    booking = Saga("booking", version=version, deadline="1d")
 
     @booking.external
     def charge(key: str):
@@ -81,8 +76,8 @@ def test_each_run_keeps_its_version(hf):
 
 
 def test_the_options_in_the_guide_s_tables(handfast_sagas):
-    child = Saga("post-tickets", version=1, edition=2027)
-    saga = Saga("evening", version=1, edition=2027)
+    child = Saga("post-tickets", version=1)
+    saga = Saga("evening", version=1)
 
     @child.external
     def post(): ...
@@ -114,7 +109,7 @@ class Order:
 
 
 def declare_order(version, input):
-    order = Saga("order", version=version, edition=2027, input=input)
+    order = Saga("order", version=version, input=input)
     order.external(lambda input: input.seat, name="reserve")
     return order
 
@@ -132,7 +127,7 @@ def test_an_old_version_keeps_its_own_input_type(hf):
 
 
 def declare_trip(version, order):
-    trip = Saga("trip", version=version, edition=2027)
+    trip = Saga("trip", version=version)
     trip.external(lambda: None, name="plan")
     trip.start_saga(order, {"seat": "A1"}, Template("order-{{gid}}"))
     return trip

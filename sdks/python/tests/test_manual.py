@@ -19,11 +19,6 @@ def handfast_resources(postgres, recorder):
     return {"ledger": postgres.url, "shop": f"service+{recorder.url}"}
 
 
-@pytest.fixture
-def handfast_options():
-    return {"edition": 2027}
-
-
 def test_text_and_templates(hf, recorder):
     section = PAGE.read_text().split("\n## Text and templates\n")[1]
     recorder.answer = lambda _: (200, {"id": 7})

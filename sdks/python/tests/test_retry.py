@@ -10,6 +10,7 @@ import sqlalchemy as sa
 from sqlalchemy import orm
 
 from handfast import Aborted, Handfast
+from handfast._io import block
 
 
 @pytest.fixture
@@ -92,3 +93,17 @@ def test_work_that_would_not_run_is_refused():
 
     with pytest.raises(TypeError, match="write `def`"):
         Handfast("http://127.0.0.1:1").retry("g", work)
+
+
+def test_wait_follows_the_tries_and_a_block_does_not(hf):
+    tries = []
+
+    def work(tx):
+        tries.append(tx)
+        if len(tries) == 1:
+            raise psycopg.errors.SerializationFailure
+
+    hf.retry("order", work)
+    assert hf.wait("order").gid == hf.get_run("order").wait().gid == "order:try2"
+    # A block asks this if its own commit has had no response.
+    assert not block(tries[0]._run._has_committed())

@@ -1,5 +1,6 @@
 """Handfast: transactions over databases and services, locks, and events."""
 
+from ._local.enclosing import outside_transaction
 from ._serving.call_hook import CallInfo
 from .barrier import LATER, Call, Refused
 from .branches import Branches, sql
@@ -109,5 +110,6 @@ __all__ = [
     "Worker",
     "current_cancellation",
     "literal",
+    "outside_transaction",
     "sql",
 ]

@@ -21,6 +21,8 @@ from ._call import LOCAL, BadCall, Call, Kind
 from ._db.connection import Db, adapt, adapt_blocking, blocking, finish, resolved
 from ._db.sql import BARRIER
 from ._db.tables import create_table
+from ._local.guards import Reopen, guarded_handler
+from .errors import Refused
 from .fence import FencedOff
 
 __all__ = [
@@ -51,8 +53,6 @@ PRUNE_MAX = 1000
 
 State = Literal["done", "refused", "empty", "late", "missing", "contradicted", "accepted"]
 _STATUS = {"done": 200, "empty": 200, "refused": 409, "late": 409, "accepted": 202}
-# Repeats the barrier's statements in a transaction that has begun again, with this savepoint.
-_Reopen = Callable[[Db, str], Awaitable[None]]
 # Is in `ended_answer` while work runs, so others see it only if the work commits by itself.
 _UNFINISHED = b"unfinished"
 
@@ -63,17 +63,6 @@ class _Later(enum.Enum):
 
 LATER = _Later.LATER
 """Return it from a work that has only stored a job. The call gets 202, and counts as not done."""
-
-
-class Refused(Exception):
-    """Raise it in the work to refuse a call for business reasons. `body` is sent as JSON.
-
-    The work is rolled back. The refusal of a do or try is final.
-    """
-
-    def __init__(self, body: object = None) -> None:
-        super().__init__(body)
-        self.body = body
 
 
 class BarrierError(Exception):
@@ -217,8 +206,7 @@ async def _install(db: Db) -> None:
 
 async def _run(call: Call, db: Db, work: Callable[[], object]) -> Settled:
     async def run(*_: object) -> object:
-        # Work that is committed without its record would run again.
-        with db.refusing("commit"):
+        async with guarded_handler(db):
             return await resolved(work())
 
     return await _run_step(call, db, run)
@@ -227,7 +215,7 @@ async def _run(call: Call, db: Db, work: Callable[[], object]) -> Settled:
 async def _run_step(
     call: Call,
     db: Db,
-    work: Callable[[bytes | None, _Reopen], Awaitable[object]],
+    work: Callable[[bytes | None, Reopen], Awaitable[object]],
     *,
     marks: bool = False,
 ) -> Settled:

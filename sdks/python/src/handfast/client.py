@@ -12,7 +12,6 @@ from . import outcome, wire
 from ._blocks.called_service import Called
 from ._blocks.join_headers import Headers
 from ._blocks.leased_transaction import Leasable
-from ._blocks.open_blocks import warn_of_start
 from ._blocks.open_transaction import Sessions
 from ._blocks.outbox import OpenOutbox
 from ._blocks.recorded_block import RecordedBlock, RecordedOutbox
@@ -28,6 +27,8 @@ from ._link import start_up, test_mode
 from ._link.client_bases import BlockingClient
 from ._link.node_calls import link_to, millis, present
 from ._link.session_leases import Leases
+from ._local.enclosing import check_start
+from ._local.other_connections import watch_other_connections
 from .audit import AuditEntry, entries
 from .branches import AnyCall, Time
 from .cut import Snapshot
@@ -82,6 +83,7 @@ class Handfast(BlockingClient):
         self._link = link_to(BlockingIo, url, token, ca_file, timeout)
         self._link.set_options(literal_strings, start_without_node, fail_fast)
         self._leases = Leases(self._link)
+        watch_other_connections()
 
     def transaction(
         self,
@@ -233,7 +235,7 @@ class Handfast(BlockingClient):
         `Saga` in workers is awaited without limit, also through its waits and the node's restarts.
         With `delay`, the run is queued for that time before it begins.
         """
-        warn_of_start(name)
+        check_start(str(name))
         fields = {"gid": gid, "input": input, "labels": labels, "delay": delay, **fields}
         return block_until_cancelled(
             outcome.run_to_commit(self._link, name, within, traceparent, **fields)
@@ -267,9 +269,9 @@ class Handfast(BlockingClient):
     ) -> Run:
         """As `run_saga`, but returns as soon as the node has the run.
 
-        The run is no part of a block around this call: for that, use `tx.start_saga`.
+        Inside a block, both raise `RuntimeError`: use `tx.start_saga`, or `outside_transaction`.
         """
-        warn_of_start(name)
+        check_start(str(name))
         fields = {"gid": gid, "input": input, "labels": labels, "delay": delay, **fields}
         fields["wait"] = "none"
         seen = block(outcome.run_saga(self._link, name, 0, traceparent, **fields))
@@ -337,7 +339,7 @@ class Handfast(BlockingClient):
         return cast(wire.Transaction, block(self._link.json("GET", outcome.path_of(gid))))
 
     def wait(self, gid: str, timeout: float = 60) -> Committed:
-        """Waits for the outcome, and follows restarts. Raises `NotFound` for an unknown gid."""
+        """Waits for the outcome of the newest try. Raises `NotFound` for an unknown gid."""
         return block_until_cancelled(outcome.wait(self._link, gid, timeout))
 
     def lock(

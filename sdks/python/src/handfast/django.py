@@ -147,12 +147,13 @@ def _body(request: HttpRequest, limit: int) -> bytes | None:
 class ErrorMiddleware(MiddlewareMixin):
     """Responds to `LockHeld` with 409, and to `Busy` with 429, so that a retry can work.
 
-    An idempotency key stores neither, so the retry also repeats the request's earlier work.
+    Under an idempotency key, it does so only if the key's rule lets the request run again.
     """
 
     def process_exception(self, request: HttpRequest, error: Exception) -> HttpResponse | None:
         if isinstance(error, retry_later.ERRORS):
-            return _response(retry_later.response_to(error))
+            environ_or_scope = getattr(request, "scope", None) or request.META
+            return _response(retry_later.response_in(environ_or_scope, error))
         return None
 
 

@@ -11,7 +11,7 @@ from ._fields.durations import to_seconds
 if TYPE_CHECKING:
     from .wire import BranchView, Problem, Transaction
 
-# The node shortens a long wait, but cannot read every number.
+# 136 years, and so beyond every deadline. The node cannot read every number.
 _RETRY_AFTER_SECONDS_MAX = 2**32
 
 
@@ -179,11 +179,22 @@ class LockLost(_Picklable):
         self.why = why
 
 
+class Refused(Exception):
+    """Raise it in the work to refuse a call for business reasons. `body` is sent as JSON.
+
+    The work is rolled back. The refusal of a do or try is final.
+    """
+
+    def __init__(self, body: object = None) -> None:
+        super().__init__(body)
+        self.body = body
+
+
 class RetryLater(_Picklable):
     """Raise it in a step, undo or delivery to be called again, no sooner than `after`.
 
-    `after` is seconds, a `timedelta`, or a text such as `"30s"`; the node keeps it between 100 ms
-    and 5 minutes. A step uses no attempt for it, but the wait counts against its `within`.
+    `after` is seconds, a `timedelta`, or a text such as `"30s"`. The node waits at least 100 ms,
+    and at most until the run's deadline. A step uses no attempt for it.
     The function's database transaction is rolled back.
     """
 

@@ -170,11 +170,11 @@ async def _body(request: Request, limit: int) -> bytes | None:
 def handle_errors(app: FastAPI) -> None:
     """Responds to `LockHeld` with 409, and to `Busy` with 429, so that a retry can work.
 
-    An idempotency key stores neither, so the retry also repeats the request's earlier work.
+    Under an idempotency key, it does so only if the key's rule lets the request run again.
     """
 
-    async def handle(_: Request, error: Exception) -> Response:
-        return _response(retry_later.response_to(error))
+    async def handle(request: Request, error: Exception) -> Response:
+        return _response(retry_later.response_in(request.scope, error))
 
     for kind in retry_later.ERRORS:
         app.add_exception_handler(kind, handle)

@@ -129,10 +129,14 @@ def _body(limit: int) -> bytes | None:
 def handle_errors(app: flask.Flask) -> None:
     """Responds to `LockHeld` with 409, and to `Busy` with 429, so that a retry can work.
 
-    An idempotency key stores neither, so the retry also repeats the request's earlier work.
+    Under an idempotency key, it does so only if the key's rule lets the request run again.
     """
+
+    def handle(error: Exception) -> flask.Response:
+        return _response(retry_later.response_in(flask.request.environ, error))
+
     for kind in retry_later.ERRORS:
-        app.register_error_handler(kind, lambda error: _response(retry_later.response_to(error)))
+        app.register_error_handler(kind, handle)
 
 
 def joins(hf: Handfast) -> Callable[[Callable[..., Any]], Callable[..., flask.Response]]:

@@ -17,12 +17,11 @@ from ._fields import keywords
 from ._fields.durations import delay_field, seconds_of
 from ._fields.labels import with_label_texts
 from ._fields.templates import DefinitionStrings, Strings
-from ._frozen import nothing
 from ._io import Backoff, ReceivedResponse
 from ._link import test_mode
 from ._link.node_calls import Call, Link, escape, present
 from ._parent import current_parent
-from ._sagas import values
+from ._sagas import lost_parts, values
 from ._waiting import own_steps
 from .audit import because
 from .branches import exact, refuse_rounded
@@ -71,7 +70,9 @@ class Committed:
     def outputs(self) -> dict[str, Any]:
         """The output of each step and reservation that has one, by name."""
         views = self.transaction.get("branches", [])
-        return {one["name"]: nothing.unmarked(output_of(one)) for one in views if "output" in one}
+        return {
+            one["name"]: lost_parts.unmarked(output_of(one)) for one in views if "output" in one
+        }
 
     @overload
     def output(self, step: Step[..., Coroutine[Any, Any, T]]) -> T: ...
@@ -88,7 +89,7 @@ class Committed:
         views = self.transaction.get("branches", [])
         if (view := next((one for one in views if one["name"] == name), None)) is None:
             raise ValueError(f"`{self.gid}` has no branch `{name}`")
-        output = nothing.unmarked(output_of(view))
+        output = lost_parts.unmarked(output_of(view))
         # The node does not show the outputs of a list that are too long together.
         has_outputs = view.get("kind") != "deliver" and view.get("items", {}).get("done", 0) > 0
         if values.is_omitted(output) or (has_outputs and output is None):
@@ -239,6 +240,7 @@ async def wait(
     seen: wire.Transaction | None = None,
     *,
     may_be_absent: bool = False,
+    follows_tries: bool = True,
 ) -> Committed:
     """Asks until the newest try is decided or paused, or the time is over.
 
@@ -255,16 +257,17 @@ async def wait(
         except ProblemError as error:
             if newest_try != gid:
                 # The next try may begin later, or have committed, so this is no failure.
-                raise unknown(link, gid, f"it was restarted as `{newest_try}`: {error}") from error
+                raise unknown(
+                    link, gid, f"it was tried again as `{newest_try}`: {error}"
+                ) from error
             if not may_be_absent:
                 raise
             if error.code != "no_such_transaction":
                 # A `HandfastError` would say that the start has had no effect.
                 raise unknown(link, gid, str(error), seen) from error
             why = "it has not appeared yet: its row is uncommitted, rolled back, or not yet taken"
-        if seen and "restarted_as" in seen:
-            newest_try = seen["restarted_as"]
-            seen = None
+        if follows_tries and seen and (later := seen.get("restarted_as") or seen.get("later_try")):
+            newest_try, seen = later, None
             continue
         if seen and seen["outcome"] == "unknown":
             if _paused_branch(seen):

@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING, Any, Unpack
 
 from . import barrier, json, outcome
 from ._call import Call, checked_name
-from ._db.connection import adapt, blocking, finish, resolved, transaction, transaction_async
+from ._db.connection import adapt, blocking, resolved, transaction, transaction_async
 from ._events.incoming import BadMessage, Incoming
 from ._io import Backoff, block
 from ._link.node_calls import Link
-from ._serving.guards import guarded_handler, watch_other_connections
+from ._local.guards import install_hooks
 from .branches import Branches, refuse_rounded
 from .events import Event, NewEvent, _append
 from .groups import _StoppedWaiting
@@ -77,7 +77,7 @@ class _Base:
     def __init__(self, link: Link, name: str, database: Any, to: tuple[str, str] | None) -> None:
         self._link, self._name = link, checked_name("name", name)
         self._database, self._publish_to = database, to
-        watch_other_connections(database)
+        install_hooks()
 
     def _call(self, event: Incoming) -> Call:
         """Its gid also begins the ids of the emitted events. All SDKs compute the same."""
@@ -197,7 +197,7 @@ class Participant(_Base):
         """
         call, work = self._call(event), blocking(handler)
         with transaction(self._database, for_barrier=True) as db:
-            events = _events(_run_once(call, db, lambda: self._stored(event, work(event, db))))
+            events = _events(barrier.run(call, db, lambda: self._stored(event, work(event, db))))
         block(self._publish(call.gid, event, events))
 
     def answer(self, command: Incoming, work: Callable[[Incoming, Any], object]) -> Reply | None:
@@ -207,7 +207,7 @@ class Participant(_Base):
         """
         call, to = _command(command)
         with transaction(self._database, for_barrier=True) as db:
-            return _reply(call, to, _run_once(call, db, lambda: work(command, db)))
+            return _reply(call, to, barrier.run(call, db, lambda: work(command, db)))
 
 
 class AsyncParticipant(_Base):
@@ -246,7 +246,7 @@ class AsyncParticipant(_Base):
 
         call = self._call(event)
         async with transaction_async(self._database, for_barrier=True) as db:
-            events = _events(await _run_once_async(call, db, work))
+            events = _events(await barrier.run_async(call, db, work))
         await self._publish(call.gid, event, events)
 
     async def answer(
@@ -255,20 +255,7 @@ class AsyncParticipant(_Base):
         """As `Participant.answer`."""
         call, to = _command(command)
         async with transaction_async(self._database, for_barrier=True) as db:
-            return _reply(call, to, await _run_once_async(call, db, lambda: work(command, db)))
-
-
-def _run_once(call: Call, db: Any, work: Callable[[], object]) -> barrier.Settled:
-    return barrier.run(call, db, lambda: finish(_run_guarded(db, blocking(work))))
-
-
-async def _run_once_async(call: Call, db: Any, work: Callable[[], object]) -> barrier.Settled:
-    return await barrier.run_async(call, db, lambda: _run_guarded(db, work))
-
-
-async def _run_guarded(db: Any, work: Callable[[], object]) -> object:
-    async with guarded_handler(adapt(db)):
-        return await resolved(work())
+            return _reply(call, to, await barrier.run_async(call, db, lambda: work(command, db)))
 
 
 def _about(cause: Incoming) -> dict[str, str]:

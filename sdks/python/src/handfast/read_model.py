@@ -11,7 +11,7 @@ from ._db.connection import Db, blocking, handled, is_async_source
 from ._events.read_model_versions import Mismatch, Replaced, Row, Versions
 from ._io import Backoff, block
 from ._link.node_calls import Link, present
-from ._serving.guards import guarded_handler, one_transaction, watch_other_connections
+from ._local.guards import guarded_handler, install_hooks, one_transaction
 from .errors import BadRequest, Forbidden, NotFound, Unreachable
 from .events import PAGE, Event, Filter, checked, last_position, read_page
 
@@ -52,7 +52,7 @@ class ReadModel:
         """
         if is_async_source(database):
             raise TypeError("`database` needs asyncio: use AsyncReadModel")
-        watch_other_connections(database)
+        install_hooks()
         versions, create = Versions(database, name, version, tables), create and blocking(create)
         self._flow = _Projector(hf._link, versions, blocking(apply), create, which)
 
@@ -83,7 +83,7 @@ class AsyncReadModel:
         create: Callable[[Any], Awaitable[object]] | None = None,
         **which: Unpack[Filter],
     ) -> None:
-        watch_other_connections(database)
+        install_hooks()
         versions = Versions(database, name, version, tables)
         self._flow = _Projector(hf._link, versions, apply, create, which)
 

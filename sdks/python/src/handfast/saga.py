@@ -98,6 +98,7 @@ class Step(Generic[P, T]):
         if timeout is not None:
             self._branch["undo_retry"] = _with_timeout(retry, timeout, self.name, self._in_workers)
         undo = self._functions["undo"] = Function(work, f"the undo of {self.name}", sources)
+        self._functions["do"].has_undo_with_output = undo.takes_output
         body = undo.body(has_items="for_each" in self._branch, is_after_abort=False)
         if self._in_workers and self._is_external and undo.takes_output:
             name = f'outputs["{self.name}"]' if "." in self.name else self.name

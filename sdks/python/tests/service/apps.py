@@ -15,7 +15,7 @@ from handfast import AsyncHandfast, Handfast, Refused, Saga
 from handfast.idempotency import AsgiMiddleware, Rule, WsgiMiddleware
 
 SECRET = "0123456789abcdef"
-RULES = [Rule(route="POST /payments", key_required=True)]
+RULES = [Rule(route="POST /payments", key_required=True), Rule(caller=["authorization"])]
 ADD = "UPDATE card SET credit = credit + {:d} WHERE id = {:d}"
 READ = "SELECT credit FROM card"
 

@@ -10,6 +10,7 @@ import flask
 import pydantic
 import pytest
 from django.conf import settings
+from django.http import HttpRequest
 from django.utils.functional import lazystr
 from fastapi.testclient import TestClient
 from recorder import ended
@@ -18,7 +19,7 @@ import handfast.django
 import handfast.fastapi
 import handfast.flask
 from handfast import AsyncHandfast, Busy, Unknown
-from handfast.idempotency import AsgiMiddleware, WsgiMiddleware
+from handfast.idempotency import AsgiMiddleware, Rule, WsgiMiddleware
 
 
 @pytest.fixture
@@ -47,15 +48,16 @@ def test_a_key_runs_again_once_the_lock_is_free(hf, handfast_node, framework):
         with hf.lock("account", wait=0):
             return {}
 
+    rules = [Rule(caller=["authorization"], retry=[409])]
     if framework == "flask":
         app = flask.Flask(__name__)
         handfast.flask.handle_errors(app)
-        app.wsgi_app = WsgiMiddleware(app.wsgi_app, hf, "shop")
+        app.wsgi_app = WsgiMiddleware(app.wsgi_app, hf, "shop", rules)
         client = app.test_client()
     else:
         app = fastapi.FastAPI()
         handfast.fastapi.handle_errors(app)
-        client = TestClient(AsgiMiddleware(app, AsyncHandfast(handfast_node.url), "shop"))
+        client = TestClient(AsgiMiddleware(app, AsyncHandfast(handfast_node.url), "shop", rules))
     app.post("/pay")(pay)
     headers = {"idempotency-key": "a", "authorization": "ann"}
     with hf.lock("account"):
@@ -69,5 +71,5 @@ def test_the_middleware_of_django_leaves_an_unknown_outcome_alone():
         settings.configure()
         django.setup()
     respond = handfast.django.ErrorMiddleware(lambda request: None).process_exception
-    assert respond(None, Busy({"code": "busy", "detail": ""}, 503)).status_code == 429
-    assert respond(None, Unknown("no answer")) is None
+    assert respond(HttpRequest(), Busy({"code": "busy", "detail": ""}, 503)).status_code == 429
+    assert respond(HttpRequest(), Unknown("no answer")) is None

@@ -33,6 +33,7 @@ class Service:
         self.kind, self.runs = kind, 0
         self.work = work or (lambda run: (201, [b"\xff", uuid.uuid4().bytes]))
         name = name or uuid.uuid4().hex
+        options.setdefault("caller", ["authorization", "cookie"])
         if kind == "wsgi":
             self.app = WsgiMiddleware(self.wsgi, Handfast(url, timeout=0), name, rules, **options)
         else:

@@ -9,6 +9,7 @@ import psycopg_pool
 import pytest
 import sqlalchemy
 from beds import Bed, any_database, credit, install
+from libraries import connect
 from sqlalchemy import text
 from sqlalchemy.ext.asyncio import async_scoped_session
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session
@@ -16,8 +17,8 @@ from sqlalchemy.orm import sessionmaker as maker
 from test_functions import DEBIT, cause, headers, in_flask, new_saga, served
 
 import handfast.flask
-from handfast import Refused
-from handfast._db.connection import resolved
+from handfast import Call, Refused, barrier, outside_transaction
+from handfast._db.connection import adapt, finish, resolved, transaction
 
 pytestmark = pytest.mark.anyio
 
@@ -47,7 +48,48 @@ def handled(source, work):
     return app.test_client().post("/", headers=headers(work.__name__))
 
 
-def test_a_write_that_the_function_commits_itself_stays(engine, database):
+def outside(work):
+    return outside_transaction()(work)
+
+
+@pytest.mark.parametrize("library", ["driver", "engine", "session", "django"])
+async def test_a_write_through_the_function_s_own_source_fails(database, library, monkeypatch):
+    install(database)
+    monkeypatch.setenv("DJANGO_ALLOW_ASYNC_UNSAFE", "1")
+    async with contextlib.AsyncExitStack() as stack:
+        if library == "django":
+            source = (own := await connect(stack, database, library)).alias
+            second = stack.enter_context(contextlib.closing(own.copy()))
+        else:
+            source = Bed(database, library).source
+
+        def run(statement):
+            if library == "django":
+                return second.cursor().execute(statement)
+            with transaction(source) as other:
+                return finish(adapt(other).run([statement]))
+
+        def writes(_):
+            run(DEBIT)
+
+        def swallows(_):
+            with contextlib.suppress(RuntimeError):
+                run(DEBIT)
+
+        def means_it(_):
+            run("SELECT credit FROM card")
+            with outside_transaction():
+                run(DEBIT)
+            raise Refused
+
+        for work in (writes, swallows):
+            assert "outside_transaction" in cause(handled(source, work)), work
+        with pytest.raises(RuntimeError, match="outside_transaction"), transaction(source) as db:
+            barrier.run(Call("by-hand", "a", "do"), db, lambda: writes(db))
+        assert (handled(source, means_it).status_code, credit(database)) == (409, 999)
+
+
+def test_a_write_outside_the_transaction_stays(engine, database):
     def core(_):
         with engine.begin() as own:
             own.execute(text(DEBIT))
@@ -80,8 +122,8 @@ def test_a_write_that_the_function_commits_itself_stays(engine, database):
         raise Refused
 
     for work in (core, session, session_on_a_connection, autocommit, rolled_back):
-        assert handled(engine, work).status_code == 200, work
-    assert (handled(engine, refuses).status_code, credit(database)) == (409, 995)
+        assert handled(engine, outside(work)).status_code == 200, work
+    assert (handled(engine, outside(refuses)).status_code, credit(database)) == (409, 995)
 
 
 def test_a_write_that_nobody_commits_fails_the_function(engine, database):
@@ -103,7 +145,7 @@ def test_a_write_that_nobody_commits_fails_the_function(engine, database):
             own.execute(text(DEBIT))
 
     for work in (core, unsent, left_open, on_db):
-        assert "has not committed" in cause(handled(engine, work)), work
+        assert "has not committed" in cause(handled(engine, outside(work))), work
     kept.commit()
     assert credit(database) == 1000
 
@@ -200,6 +242,10 @@ async def test_the_same_holds_with_asyncio(database):
         async with bed.source.begin() as own:
             await own.execute(text(DEBIT))
 
+    async def means_it(db):
+        with outside_transaction():
+            await commits(db)
+
     async def closes(_):
         async with bed.source() as own:
             await own.execute(text(DEBIT))
@@ -214,34 +260,38 @@ async def test_the_same_holds_with_asyncio(database):
     async def left_open(_):
         await kept.execute(text(DEBIT))
 
-    wrong = {"closes": closes, "scoped": through_scoped, "left_open": left_open}
-    post = served(bed, "transaction", commits=commits, **wrong)
+    wrong = {"closes": closes, "scoped": through_scoped, "left_open": left_open, "commits": commits}
+    post = served(bed, "transaction", means_it=means_it, **wrong)
     for gid in wrong:
         assert "Steps(db.session)" in cause(await post(gid)), gid
     await kept.commit()
-    assert ((await post("commits")).status_code, credit(database)) == (200, 999)
+    assert ((await post("means_it")).status_code, credit(database)) == (200, 999)
 
 
 @pytest.mark.parametrize("library", ["driver", "async_driver"])
-async def test_a_second_connection_of_the_pool_must_commit(postgres, library):
+async def test_a_second_connection_of_the_pool_writes_only_outside(postgres, library):
     install(postgres)
     pooled = Bed(postgres, library)
     kind = psycopg_pool.AsyncConnectionPool if pooled.is_async else psycopg_pool.ConnectionPool
     pool = pooled.source = kind(postgres.url, min_size=2, open=False)
 
-    async def beside(*, commits):
+    async def beside(_):
         other = await resolved(pool.getconn())
-        await resolved(other.execute(DEBIT))
-        if commits:
-            await resolved(other.commit())
+        try:
             await resolved(other.execute("TABLE card"))
-        await resolved(pool.putconn(other))
+            await resolved(other.execute(DEBIT))
+        finally:
+            await resolved(other.commit())
+            await resolved(pool.putconn(other))
+
+    async def means_it(db):
+        with outside_transaction():
+            await beside(db)
 
     await resolved(pool.open())
-    functions = {"right": lambda _: beside(commits=True), "wrong": lambda _: beside(commits=False)}
-    post = served(pooled, "transaction", **functions)
+    post = served(pooled, "transaction", right=means_it, wrong=beside)
     assert (await post("right")).status_code == 200
-    assert "has not committed" in cause(await post("wrong"))
+    assert "outside_transaction" in cause(await post("wrong"))
     await resolved(pool.close())
     assert credit(postgres) == 999
 

@@ -24,7 +24,7 @@ ONCE = {"retry": {"attempts": 1}}
 
 @pytest.fixture(scope="module")
 def hf():
-    with Node() as node, Handfast(node.url, edition=2027) as hf:
+    with Node() as node, Handfast(node.url) as hf:
         yield hf
 
 

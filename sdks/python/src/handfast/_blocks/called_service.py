@@ -57,7 +57,7 @@ class Called(Work):
         if isinstance(self.link.io, AsyncIo):
             self._loop = asyncio.get_running_loop()
         self.late_work.begin_block()
-        self._is_open = True
+        self.is_open = True
 
     async def exit(self, error: BaseException | None) -> None:
         self.late_work.end_block()
@@ -97,7 +97,7 @@ class Called(Work):
             log.warning(_ALONE, self.gid)
 
     def _require_open(self) -> None:
-        if self._was_entered and not self._is_open:
+        if self._was_entered and not self.is_open:
             raise self._abort_for_late_work()
         super()._require_open()
 

@@ -85,7 +85,7 @@ class Leasable(Open):
             return await self._note_begin(await self._send_begin(self._trace()))
         self._gid = f"{leased.lease.gid_prefix}{leased.number}"
         self._state = _State.LEASED
-        self._is_open = True
+        self.is_open = True
 
     def _lacks_declared(self, leased: LeasedGid) -> bool:
         return any(name not in leased.lease.templates for name in self._declared.values())
@@ -135,7 +135,7 @@ class Leasable(Open):
         try:
             await super()._begin_branch(name, resource, local)
         except Exception:
-            if not (name in self._names_to_begin_again and self._is_open):
+            if not (name in self._names_to_begin_again and self.is_open):
                 raise
             local = await self._begin_again(name, resource, local.db)
             # Only this success shows that the lease is at fault, and not the application's pool.

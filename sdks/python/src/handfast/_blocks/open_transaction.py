@@ -125,7 +125,7 @@ class Open(Work):
             self._calls = Calls(ticket, "call")
         self._statements = seen.pop("sessions", {})
         self._note(seen)
-        self._is_open = True
+        self.is_open = True
 
     async def _abort_unseen(
         self, body: dict[str, Any], node_wait_seconds: float, error: BaseException

@@ -7,6 +7,7 @@ from typing import Any
 from .. import barrier
 from .._db.driver_errors import is_refusal
 from .._link.node_calls import Link
+from .._local.enclosing import outside_transaction
 from .._local.interface import abandon
 from .._local.libraries import local_of
 from ..errors import Aborted, AlreadyCommitted, Unknown
@@ -30,7 +31,8 @@ class OpenOutbox(Open):
         await super().enter()
         self._locals[""] = self._local
         try:
-            await self._local.begin(None)
+            with outside_transaction():
+                await self._local.begin(None)
             await self._watch("SAVEPOINT")
         except BaseException as error:
             await self.exit(error)

@@ -28,7 +28,7 @@ class RecordedBlock(Open):
         self._recorded = test_mode.recorded()
         self._deliveries: list[dict[str, Any]] = []
         self._views: list[wire.BranchView] = []
-        self._is_open = True
+        self.is_open = True
 
     async def _begin_branch(self, name: str, resource: str, local: Local) -> Local:
         try:

@@ -14,16 +14,17 @@ from .._db.driver_errors import explain_failed_begin, is_conflict
 from .._fields.templates import Strings
 from .._io import Backoff, Flow, ReceivedResponse
 from .._link.node_calls import Call, Link
+from .._local.enclosing import note_entered, outside_transaction
 from .._local.interface import Local, abandon, roll_back
 from .._local.libraries import local_of
+from .._local.other_connections import watch_other_connections
 from .._local.seals import Seal, unseal
-from .._local.watch import Savepoint, caller
+from .._local.watch import Misuse, Savepoint, caller
 from ..branches import exact
 from ..errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from ..outcome import Committed, gid_or_new, path_of, seen_in, step_time, unknown, wait
 from .added_branch import Addition, can_be_held
 from .join_headers import JOIN, JOIN_METHOD
-from .open_blocks import note_entered
 from .service_calls import CallNotJoined, Calls
 
 log = logging.getLogger("handfast")
@@ -31,18 +32,25 @@ log = logging.getLogger("handfast")
 # As in SQLAlchemy's own commit.
 _FLUSHES_MAX = 100
 _NOT_JOINED = "this session has failed to join, so it takes no work until the block ends"
+_UNJOINED_WRITE = (
+    "this session or connection has not joined the block, so its write would stay if the block "
+    "rolls back: pass it to `tx.join` first, and with asyncio `await` that. Put a write that is no "
+    "part of the transaction inside `with handfast.outside_transaction()`"
+)
 _NOT_AWAITED = "was not awaited, or is still running: wait for each one inside the block"
 
 
 class Work:
     """One run of a block: its sessions, its other branches, and its calls to other services."""
 
+    is_block = True
+
     def __init__(self, link: Link, gid: str | None) -> None:
         self.link = link
         self._gid = gid
         self.outcome: wire.Outcome = "unknown"
         self._strings = Strings(link.literal_strings)
-        self._was_entered = self._is_open = False
+        self._was_entered = self.is_open = False
         self._may_adopt = True
         # Branches that the node may or may not have: committing would do an unknown amount.
         self._doubtful: set[str] = set()
@@ -77,6 +85,14 @@ class Work:
     def _path(self) -> str:
         return path_of(self.gid)
 
+    def own_drivers(self) -> list[Any]:
+        return [local.driver for local in [*self._locals.values(), *self._blocked]]
+
+    def before_other_write(self, address: object) -> None:
+        error = Misuse(_UNJOINED_WRITE)
+        self.fail(error)
+        raise error
+
     async def _post(self, branch: Any, node_wait_seconds: float = 0) -> Call:
         """Asks the node to add a branch."""
         raise NotImplementedError
@@ -109,11 +125,13 @@ class Work:
         if self._was_entered:
             raise RuntimeError("this block has run already: ask the client for a new one")
         self._was_entered = True
+        watch_other_connections()
         note_entered(self)
 
     async def _outcome(self, seen: wire.Transaction | None = None) -> Committed:
         try:
-            return await wait(self.link, self.gid, self.link.timeout, seen)
+            # The next try may be another caller's, and its commit is not that of this block.
+            return await wait(self.link, self.gid, self.link.timeout, seen, follows_tries=False)
         except Aborted:
             self.outcome = "aborted"
             raise
@@ -127,12 +145,12 @@ class Work:
         return False
 
     def _require_open(self) -> None:
-        if not self._is_open:
+        if not self.is_open:
             raise RuntimeError("the transaction is not open: add branches inside its `with` block")
 
     def fail(self, error: BaseException) -> None:
         """An addition has failed. Catching the error must not commit the rest without it."""
-        if self._is_open and self._failure is None:
+        if self.is_open and self._failure is None:
             self._failure = error
 
     @contextlib.contextmanager
@@ -232,7 +250,9 @@ class Work:
     async def join(self, name: str, resource: str, db: Any, is_async: bool) -> None:
         with self._running(f"`tx.join` of `{name}`"):
             try:
-                await self._join(name, resource, db, is_async)
+                # A branch's first statements are sent before its connection counts as joined.
+                with outside_transaction():
+                    await self._join(name, resource, db, is_async)
             except BaseException as error:
                 self.fail(error)
                 raise
@@ -274,7 +294,7 @@ class Work:
             local = await self._begin_branch(name, resource, local)
         except Exception:
             # After the end of the block, nobody would free it again.
-            if self._is_open:
+            if self.is_open:
                 await self._block(local_of(db, is_async))
             raise
         self._locals[name] = local
@@ -333,7 +353,9 @@ class Work:
         except BaseException as failure:
             await self._give_up(failure, self._reason_of(failure))
             raise
-        await self.finish()
+        # To a block or step around this one, its connections now look like any others.
+        with outside_transaction():
+            await self.finish()
 
     def _reason_of(self, failure: BaseException) -> str | None:
         """With a reason, the caller of a block gets `Aborted`, and otherwise the failure itself."""
@@ -345,7 +367,7 @@ class Work:
 
     def _close(self) -> None:
         """From now on the block takes no work."""
-        self._is_open = False
+        self.is_open = False
 
     async def _complete(self) -> None:
         """Sends all work that is held back. Raises unless the transaction has all of its work."""
@@ -416,7 +438,8 @@ class Work:
         self._close()
         for seal in self._join_seals:
             seal.lift()
-        await self.link.io.shielded(self._roll_back_and_abort(error, what))
+        with outside_transaction():
+            await self.link.io.shielded(self._roll_back_and_abort(error, what))
 
     async def _roll_back_and_abort(self, error: BaseException, what: str | None) -> None:
         for local in [*self._locals.values(), *self._blocked]:

@@ -12,7 +12,6 @@ from .. import outcome, wire
 from .._blocks.called_service import Called
 from .._blocks.join_headers import Headers
 from .._blocks.leased_transaction import Leasable
-from .._blocks.open_blocks import warn_of_start
 from .._blocks.open_transaction import Sessions
 from .._blocks.outbox import OpenOutbox
 from .._blocks.recorded_block import RecordedBlock, RecordedOutbox
@@ -25,6 +24,8 @@ from .._link import start_up, test_mode
 from .._link.client_bases import AsyncClient
 from .._link.node_calls import link_to, millis, present
 from .._link.session_leases import Leases
+from .._local.enclosing import check_start
+from .._local.other_connections import watch_other_connections
 from ..audit import AuditEntry, async_entries
 from ..branches import AnyCall, Time
 from ..cut import AsyncSnapshot
@@ -64,6 +65,7 @@ class AsyncHandfast(AsyncClient):
         self._link = link_to(AsyncIo, url, token, ca_file, timeout)
         self._link.set_options(literal_strings, start_without_node, fail_fast)
         self._leases = Leases(self._link)
+        watch_other_connections()
 
     def transaction(
         self,
@@ -176,7 +178,7 @@ class AsyncHandfast(AsyncClient):
         **fields: Any,
     ) -> Committed:
         """As `Handfast.run_saga`."""
-        warn_of_start(name)
+        check_start(str(name))
         fields = {"gid": gid, "input": input, "labels": labels, "delay": delay, **fields}
         return await outcome.run_to_commit(self._link, name, within, traceparent, **fields)
 
@@ -207,7 +209,7 @@ class AsyncHandfast(AsyncClient):
         **fields: Any,
     ) -> AsyncRun:
         """As `Handfast.start_saga`."""
-        warn_of_start(name)
+        check_start(str(name))
         fields = {"gid": gid, "input": input, "labels": labels, "delay": delay, **fields}
         fields["wait"] = "none"
         seen = await outcome.run_saga(self._link, name, 0, traceparent, **fields)

@@ -36,7 +36,12 @@ def is_conflict(error: BaseException) -> bool:
 
 def is_rollback(error: BaseException) -> bool:
     """Whether it is, or was raised in the handling of, a serialization failure or a deadlock."""
-    return any(_has_code(one, _ROLLBACKS) for one in _causes_and_contexts(error))
+    return rollback_in(error) is not None
+
+
+def rollback_in(error: BaseException) -> BaseException | None:
+    """The serialization failure or deadlock among the error, its causes and its contexts."""
+    return next((one for one in _causes_and_contexts(error) if _has_code(one, _ROLLBACKS)), None)
 
 
 def is_refusal(error: BaseException) -> bool:

@@ -13,16 +13,21 @@ OF_BRANCH = ("delay", "within", "reply_within", "statement_timeout", "lock_timeo
 OF_POLL = ("every", "within")
 OF_RETRY = ("within", "first", "cap", "call")
 
-_PART = re.compile(r"(\d+(?:\.\d+)?)\s*([a-z]+)\s*")
-# By the start of their names, since the node also reads `min` and `hours`.
-_UNITS_MS = {
-    ("ms", "milli"): 1,
-    ("s",): 1_000,
-    ("m",): 60_000,
-    ("h",): 3_600_000,
-    ("d",): 86_400_000,
-    ("w",): 604_800_000,
+_PART = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*([a-zµ]+)\s*")
+_NAMES_OF_UNITS = {
+    1e-6: "ns nsec nanos",
+    1e-3: "us µs usec",
+    1: "ms msec millis",
+    1_000: "s sec secs second seconds",
+    60_000: "m min mins minute minutes",
+    3_600_000: "h hr hrs hour hours",
+    86_400_000: "d day days",
+    604_800_000: "w wk wks week weeks",
+    2_630_016_000: "month months",
+    31_557_600_000: "y yr yrs year years",
 }
+# Exactly the node's units, so that a text means the same whoever reads it.
+_UNITS_MS = {name: ms for ms, names in _NAMES_OF_UNITS.items() for name in names.split()}
 
 
 def in_api_form(fields: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
@@ -53,7 +58,10 @@ def to_seconds(time: float | timedelta | str, name: str) -> float:
     elif isinstance(time, str) and (ms := parsed_ms(time.strip())) is not None:
         time = ms / 1000
     if not isinstance(time, SupportsFloat) or not float(time) >= 0:
-        raise ValueError(f"`{name}` is no duration: use seconds, a timedelta, or a text like 1h30m")
+        raise ValueError(
+            f"`{name}` is no duration: use seconds, a timedelta, or a text like 1h30m, "
+            "with the units ms, s, m, h, d, w, months or y"
+        )
     return float(time)
 
 
@@ -70,10 +78,7 @@ def delay_field(delay: float | timedelta | str | None) -> dict[str, Any]:
 def parsed_ms(text: str) -> float | None:
     if not text or _PART.sub("", text):
         return None
-    total = 0.0
-    for count, unit in _PART.findall(text):
-        unit_ms = next((ms for starts, ms in _UNITS_MS.items() if unit.startswith(starts)), None)
-        if unit_ms is None:
-            return None
-        total += float(count) * unit_ms
-    return total
+    parts = _PART.findall(text)
+    if any(unit not in _UNITS_MS for _, unit in parts):
+        return None
+    return sum(float(count) * _UNITS_MS[unit] for count, unit in parts)

@@ -26,7 +26,8 @@ from .interface import (
     send_undo,
     table_locks_of,
 )
-from .running import RunningStep, address
+from .other_connections import address_of_django
+from .running import RunningStep
 from .watch import ENDED, Watch
 
 _LEAVE_ATOMIC = "leave `atomic` first; with ATOMIC_REQUESTS, use `non_atomic_requests`"
@@ -45,9 +46,9 @@ def find(db: Any) -> tuple[Local, bool] | None:
 @contextlib.contextmanager
 def guard(db: Any, step: RunningStep) -> Iterator[None]:
     """For a function behind the barrier, whose transaction has begun."""
-    local, settings = _Django(db), db.settings_dict
-    local.watch, local._driver = step.watch, db.connection
-    step.address = address(local.database, settings["HOST"], settings["PORT"], settings["NAME"])
+    local = _Django(db)
+    local.watch, local.driver = step.watch, db.connection
+    step.address = address_of_django(db)
     db.execute_wrappers.insert(0, local._execute)
     try:
         with contextlib.ExitStack() as stack:
@@ -55,7 +56,7 @@ def guard(db: Any, step: RunningStep) -> Iterator[None]:
             stack.callback(step.watch.hook_rollback(real))
             yield
         # The barrier's `atomic` would roll back without a word.
-        if db.needs_rollback or db.connection is not local._driver:
+        if db.needs_rollback or db.connection is not local.driver:
             step.watch.refuse(ENDED)
     finally:
         db.execute_wrappers.remove(local._execute)
@@ -67,7 +68,7 @@ class _Django:
         self.database: str = "postgres" if db.vendor == "postgresql" else db.vendor
         self.watch = Watch(self.database)
         self._rollback_hook = contextlib.ExitStack()
-        self._driver: Any = None
+        self.driver: Any = None
         self._session: wire.Session | None = None
         self._atomic: transaction.Atomic | None = None
         self._savepoints_at_begin = 0
@@ -83,12 +84,12 @@ class _Django:
         atomic.__enter__()
         self._atomic, self._session = atomic, session
         self._savepoints_at_begin = len(self.db.savepoint_ids)
-        self._driver, self._must_close = self.db.connection, bool(session and session["close"])
+        self.driver, self._must_close = self.db.connection, bool(session and session["close"])
         # First, because `execute_wrapper` removes the last one, whoever has added it.
         self.db.execute_wrappers.insert(0, self._execute)
         self._rollback_hook.callback(self.watch.hook_rollback(self.db))
         is_first = not await adapt(self.db).has_sent()
-        send_begin(session, self._driver, self._send_together)
+        send_begin(session, self.driver, self._send_together)
         self._may_roll_back = True
         self.watch.table_locks = table_locks_of(session, self.db, is_first=is_first)
 
@@ -98,14 +99,15 @@ class _Django:
             self._must_close = False
 
     def has_lost_settings(self, error: Exception) -> bool:
-        return is_mysql_disconnect(error) or bool(getattr(self._driver, "closed", False))
+        return is_mysql_disconnect(error) or bool(getattr(self.driver, "closed", False))
 
     def _execute(self, execute: Callable[..., Any], sql: Any, *arguments: Any) -> Any:
-        if self.db.connection is not self._driver:
+        if self.db.connection is not self.driver:
             raise self.watch.refuse(ENDED)
         text = sql if isinstance(sql, str) else ""
-        self.watch.before_statement(text, self._driver)
-        result = execute(sql, *arguments)
+        self.watch.before_statement(text, self.driver)
+        with self.watch.noting_errors():
+            result = execute(sql, *arguments)
         self.watch.after_statement(text)
         return result
 
@@ -131,7 +133,7 @@ class _Django:
     async def flush(self) -> bool:
         self.watch.check()
         # `atomic` would roll back without a word.
-        if self.db.needs_rollback or self.db.connection is not self._driver:
+        if self.db.needs_rollback or self.db.connection is not self.driver:
             raise RuntimeError(ENDED)
         if len(self.db.savepoint_ids) > self._savepoints_at_begin:
             raise RuntimeError("an `atomic` is still open: end it inside the block")
@@ -181,7 +183,7 @@ class _Django:
         may_roll_back, self._may_roll_back = self._may_roll_back, False
         try:
             if self._session and self._must_close and may_roll_back:
-                self._must_close = not has_rolled_back(self._session, self._driver)
+                self._must_close = not has_rolled_back(self._session, self.driver)
         finally:
             self._leave(RuntimeError())
 
@@ -202,7 +204,7 @@ class _Django:
         try:
             if self._must_close:
                 with contextlib.closing(self.db):
-                    settings = read_settings(self._driver)
+                    settings = read_settings(self.driver)
         finally:
             atomic.__exit__(type(error) if error else None, error, None)
         if settings and settings != _usual_settings.get(self.db.alias):

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from .._db.connection import ENDS_EARLY, finish
+from .other_connections import address_of_mysql
 from .running import RunningStep, address
 from .unseen_locks import UnseenLocks
 
@@ -65,11 +66,17 @@ def _guard_psycopg2(db: Any, step: RunningStep) -> Iterator[None]:
         text = text.decode(errors="replace") if isinstance(text, bytes) else str(text)
         with unseen.around(text):
             finish(watch.lock_first(text))
-            result = base.execute(self, query, *arguments, **options)
+            with watch.noting_errors():
+                result = base.execute(self, query, *arguments, **options)
             locks.note_sent(text)
         return result
 
-    db.cursor_factory = type(base.__name__, (base,), {"execute": execute})
+    def executemany(self: Any, *arguments: Any, **options: Any) -> Any:
+        with watch.noting_errors():
+            return base.executemany(self, *arguments, **options)
+
+    methods = {"execute": execute, "executemany": executemany}
+    db.cursor_factory = type(base.__name__, (base,), methods)
     try:
         yield
     finally:
@@ -85,16 +92,15 @@ def _guard_mysql(db: Any, step: RunningStep) -> Iterator[None]:
     def query(sql: Any, *arguments: Any, **options: Any) -> Any:
         text = sql if isinstance(sql, str) else bytes(sql).decode(errors="replace")
         step.watch.before_statement(text, db)
-        result = original(sql, *arguments, **options)
+        with step.watch.noting_errors():
+            result = original(sql, *arguments, **options)
         step.watch.after_statement(text)
         return result
 
     def refuse(*_: object) -> None:
         raise step.watch.refuse(ENDS_EARLY)
 
-    name = getattr(db, "db", None)
-    name = name.decode() if isinstance(name, bytes) else name
-    step.address = address("mysql", getattr(db, "host", None), db.port, name)
+    step.address = address_of_mysql(db)
     # Both of the others commit the open transaction.
     hooks = {"query": query, "begin": refuse, "autocommit": refuse}
     vars(db).update(hooks)

@@ -30,6 +30,10 @@ class Local(Protocol):
         """The library's own object."""
 
     @property
+    def driver(self) -> Any:
+        """The driver's own connection, once the transaction has begun."""
+
+    @property
     def database(self) -> str:
         """`postgres`, `mysql`, or the library's name of another database."""
 

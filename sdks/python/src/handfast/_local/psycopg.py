@@ -18,9 +18,9 @@ from psycopg.pq import ExecStatus, TransactionStatus
 
 from .. import wire
 from .interface import AskOutcome, Local, begin_statements, in_use, table_locks_of
-from .running import RunningStep, address, running_step
+from .other_connections import address_of_psycopg, text_of
+from .running import RunningStep
 from .watch import ENDED, Watch
-from .writes import needs_commit
 
 _SUCCEEDED = (ExecStatus.COMMAND_OK, ExecStatus.TUPLES_OK)
 _watches: weakref.WeakKeyDictionary[Any, Watch] = weakref.WeakKeyDictionary()
@@ -53,47 +53,6 @@ def _simple_query(db: Any, statements: list[str]) -> Generator[Any, Any]:
             raise psycopg.errors.error_from_result(result, encoding=db.info.encoding)
 
 
-def _text(connection: Any, query: Any) -> str:
-    if isinstance(query, str):
-        return query
-    if isinstance(query, psycopg.sql.Composable):
-        return query.as_string(connection)
-    return query.decode(errors="replace") if isinstance(query, bytes) else ""
-
-
-def _before_statement(connection: Any, text: str) -> tuple[Watch | None, RunningStep | None]:
-    # A cursor can outlive its block.
-    watch, step = _watches.get(connection), running_step()
-    if step and connection.info.transaction_status == TransactionStatus.IDLE:
-        step.uncommitted.pop(connection, None)
-    if watch:
-        watch.before_statement(text, connection)
-    return watch, step
-
-
-def _after_statement(
-    connection: Any, text: str, watch: Watch | None, step: RunningStep | None
-) -> None:
-    if watch:
-        watch.after_statement(text)
-    if step and connection is not step.connection and needs_commit(text, is_mysql=False):
-        step.uncommitted[connection] = connection
-        if connection not in step.watched:
-            step.watched.add(connection)
-            step.at_end(functools.partial(_check_committed, connection, step))
-
-
-def _check_committed(connection: Any, step: RunningStep) -> None:
-    is_open = connection.info.transaction_status == TransactionStatus.INTRANS
-    if step.uncommitted.pop(connection, None) and is_open and step.is_at(_address(connection)):
-        step.note_dropped_write()
-
-
-def _address(connection: Any) -> object:
-    info = connection.info
-    return address("postgres", info.host, info.port, info.dbname)
-
-
 # Tracing libraries make a class for each connection.
 @functools.lru_cache(maxsize=64)
 def _watched_cursor(base: type, is_async: bool) -> type:
@@ -104,20 +63,23 @@ def _watched_cursor(base: type, is_async: bool) -> type:
         original = getattr(base, name)
 
         def run(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
-            connection = self.connection
-            text = _text(connection, query)
-            watch, step = _before_statement(connection, text)
+            # A cursor can outlive its block.
+            if not (watch := _watches.get(self.connection)):
+                return original(self, query, *arguments, **options)
+            text = text_of(query, self.connection)
+            watch.before_statement(text, self.connection)
             result = original(self, query, *arguments, **options)
-            _after_statement(connection, text, watch, step)
+            watch.after_statement(text)
             return result
 
         async def run_async(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
-            text = _text(self.connection, query)
-            if watch := _watches.get(self.connection):
-                await watch.lock_first(text)
-            watch, step = _before_statement(self.connection, text)
+            if not (watch := _watches.get(self.connection)):
+                return await original(self, query, *arguments, **options)
+            text = text_of(query, self.connection)
+            await watch.lock_first(text)
+            watch.before_statement(text, self.connection)
             result = await original(self, query, *arguments, **options)
-            _after_statement(self.connection, text, watch, step)
+            watch.after_statement(text)
             return result
 
         return run_async if is_async else run
@@ -130,39 +92,25 @@ def _watched_cursor(base: type, is_async: bool) -> type:
 def guard(db: Any, step: RunningStep) -> Iterator[None]:
     """For a function behind the barrier, whose transaction has begun."""
     local = _Psycopg(db)
-    local.watch, step.connection, step.address = step.watch, db, _address(db)
+    local.watch, step.connection, step.address = step.watch, db, address_of_psycopg(db)
+    original = db.wait
+
+    # Every error of the server comes through `wait`, also that of a `COPY` or a pipeline.
+    def wait(*arguments: Any, **options: Any) -> Any:
+        with step.watch.noting_errors():
+            return original(*arguments, **options)
+
+    async def wait_async(*arguments: Any, **options: Any) -> Any:
+        with step.watch.noting_errors():
+            return await original(*arguments, **options)
+
     local._add_hooks()
+    db.wait = wait_async if local._is_async else wait
     try:
         yield
     finally:
+        del db.wait
         local._remove_hooks()
-
-
-def watch_pool(pool: Any) -> None:
-    """Shows the statements of the further connections that a function takes from its pool."""
-    if "getconn" in vars(pool):
-        return
-    original, give_back = pool.getconn, pool.putconn
-    is_async = inspect.iscoroutinefunction(original)
-
-    def watched(db: Any) -> Any:
-        if running_step():
-            db.cursor_factory = _watched_cursor(db.cursor_factory, is_async)
-        return db
-
-    def getconn(*arguments: Any, **options: Any) -> Any:
-        return watched(original(*arguments, **options))
-
-    async def getconn_async(*arguments: Any, **options: Any) -> Any:
-        return watched(await original(*arguments, **options))
-
-    def putconn(conn: Any) -> Any:
-        # The pool rolls an open transaction back.
-        if step := running_step():
-            _check_committed(conn, step)
-        return give_back(conn)
-
-    pool.getconn, pool.putconn = getconn_async if is_async else getconn, putconn
 
 
 @contextlib.contextmanager
@@ -214,7 +162,7 @@ class _Psycopg:
     database = "postgres"
 
     def __init__(self, db: Any) -> None:
-        self.db = db
+        self.db = self.driver = db
         self._is_async = isinstance(db, psycopg.AsyncConnection)
         self._session: wire.Session | None = None
         self._block: Any = None

@@ -12,9 +12,16 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from .._db.connection import resolved
+from .enclosing import note_entered
 from .watch import Watch, caller
 
 _PORTS = {"postgres": 5432, "mysql": 3306}
+_OTHER_CONNECTION = (
+    "the function writes through another session or connection, so a retry would repeat that write "
+    "and a refusal would leave it: write through `db`, or make a scoped session the database as in "
+    "`Steps(db.session)`. Put a write that is no part of the work inside "
+    "`with handfast.outside_transaction()`"
+)
 
 _current: ContextVar[RunningStep | None] = ContextVar("handfast_step", default=None)
 
@@ -32,6 +39,8 @@ class RunningStep:
     """The guard of the function's library fills in `connection` and `address`."""
 
     watch: Watch
+    driver: object
+    """The driver's own connection, beneath the function's library."""
     allows_second_database: bool = False
     """Whether the function's own session may have further binds."""
     connection: object = None
@@ -47,6 +56,19 @@ class RunningStep:
     has_failed: bool = False
     has_ended: bool = False
     checks: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack)
+
+    is_block = False
+
+    @property
+    def is_open(self) -> bool:
+        return not self.has_ended
+
+    def own_drivers(self) -> list[object]:
+        return [self.driver]
+
+    def before_other_write(self, address: object) -> None:
+        if self.is_at(address):
+            raise self.watch.refuse(_OTHER_CONNECTION)
 
     def is_at(self, other: object) -> bool:
         return other is not None and other == self.address
@@ -75,6 +97,7 @@ def running_step() -> RunningStep | None:
 @contextlib.asynccontextmanager
 async def running(step: RunningStep) -> AsyncIterator[None]:
     token = _current.set(step)
+    note_entered(step)
     try:
         yield
     finally:

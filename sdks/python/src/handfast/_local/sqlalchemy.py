@@ -115,6 +115,7 @@ class _Closed:
 class _SqlAlchemy:
     def __init__(self, db: Any, target: Session | Connection) -> None:
         self.db = db
+        self.driver: Any = None
         self._target = target
         self._bind = bind_of(target) if isinstance(target, Session) else target
         name = self._bind.dialect.name
@@ -168,9 +169,10 @@ class _SqlAlchemy:
         self._guards = Guards(self.watch, connection, self._end_branch)
         if isinstance(target, Session):
             self._guards.add_session(target)
+        self.driver = connection.connection.driver_connection
         # The drivers send `BEGIN` only with the first statement, which may be a listener's.
-        is_first = not _in_transaction(driver := connection.connection.driver_connection)
-        send_begin(self._session, driver, self._send_together)
+        is_first = not _in_transaction(self.driver)
+        send_begin(self._session, self.driver, self._send_together)
         self._may_roll_back = True
         self.watch.table_locks = table_locks_of(self._session, connection, is_first=is_first)
 

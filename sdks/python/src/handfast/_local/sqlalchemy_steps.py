@@ -1,7 +1,7 @@
 """Guards for a function behind the barrier: on its own session or connection, and on all others.
 
-As in a block, a function may write through a session or connection of its own, and commit that.
-But a write that it never commits is lost, and one through a scoped session looks like its own.
+Inside `outside_transaction`, or in another database, a function may write through a session or
+connection of its own. But a change that it never commits is lost.
 """
 
 from __future__ import annotations
@@ -13,37 +13,32 @@ from collections.abc import Iterator
 from typing import Any
 
 from sqlalchemy import Connection, Engine, event, inspect
+from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.exc import UnboundExecutionError
 from sqlalchemy.orm import ORMExecuteState, Session, SessionTransaction
 from sqlalchemy.util import ScopedRegistry, ThreadLocalRegistry, greenlet_spawn
 
 from .._db.connection import _in_transaction
-from .running import RunningStep, address, running_step
+from .enclosing import enclosing
+from .other_connections import address_of_engine
+from .running import RunningStep, running_step
 from .sqlalchemy_guards import Guards
 from .statements import parse
 from .watch import ENDED
 from .writes import may_write, needs_commit
 
-_KINDS = {"postgresql": "postgres", "mariadb": "mysql"}
 _SESSION_ATTRIBUTE = "_handfast_session"
 _SCOPED_SESSION = (
     "the function writes through a scoped session, which is not in its transaction: "
     "write through `db`, make that session the database as in `Steps(db.session)`, "
-    "or use a new session for a write that is no part of the work"
+    "or put a write that is no part of the work inside `with handfast.outside_transaction()`"
 )
-
-
-def _address(engine: Engine) -> object:
-    url, kind = engine.url, _KINDS.get(engine.name, engine.name)
-    # An engine with a `creator` has an empty URL.
-    known = url.database and address(kind, url.host, url.port, url.database)
-    return known or engine.pool
 
 
 @contextlib.contextmanager
 def guard(db: tuple[Session | Connection, Connection], step: RunningStep) -> Iterator[None]:
     target, connection = db
-    step.connection, step.address = connection, _address(connection.engine)
+    step.connection, step.address = connection, address_of_engine(connection.engine)
     step.db = target
     transaction = target.get_nested_transaction() or target.get_transaction()
     guards = Guards(step.watch, connection)
@@ -99,10 +94,17 @@ def _refuse_scoped_write(connection: Connection, _: Any, sql: str, *__: Any) -> 
         (step := running_step())
         and connection is not step.connection
         and _session_on(connection) in step.scoped_sessions
-        and step.is_at(_address(connection.engine))
+        and any(one is step for one in enclosing())
+        and step.is_at(address_of_engine(connection.engine))
         and may_write(sql, is_mysql=_is_mysql(connection))
     ):
         raise step.watch.refuse(_SCOPED_SESSION)
+
+
+@event.listens_for(Engine, "handle_error")
+def _note_error(context: ExceptionContext) -> None:
+    if (step := running_step()) and context.connection is step.connection:
+        step.watch.note_error(context.original_exception)
 
 
 @event.listens_for(Engine, "after_cursor_execute")
@@ -157,7 +159,7 @@ def _watch(writer: Session | Connection, step: RunningStep) -> None:
 
     # No event tells a close from a rollback, which the application means.
     def noted_close() -> None:
-        if any(step.is_at(_address(bind.engine)) for bind in _unfinished(writer, step)):
+        if any(step.is_at(address_of_engine(bind.engine)) for bind in _unfinished(writer, step)):
             step.note_dropped_write()
         close()
 
@@ -182,7 +184,7 @@ async def _check_left_open(writer: Session | Connection, step: RunningStep) -> N
         # The barrier commits a savepoint that is left open on its connection.
         step.uncommitted.pop(writer, None)
     binds = _unfinished(writer, step)
-    if any(step.is_at(_address(bind.engine)) for bind in binds):
+    if any(step.is_at(address_of_engine(bind.engine)) for bind in binds):
         step.has_lost_write = True
     elif not (binds and step.has_failed):
         return

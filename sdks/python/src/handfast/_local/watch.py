@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from .._db.connection import finish
+from .._db.driver_errors import is_rollback
 from .statements import Statement, inverts_backslashes, is_plain_work, parse
 from .table_locks import TableLocks
 
@@ -63,6 +64,8 @@ class Watch:
         self.savepoints: list[Savepoint] = []
         self.refusal: str | None = None
         """Why the transaction takes no more work. Once set, it stays."""
+        self.conflict: BaseException | None = None
+        """Its first serialization failure or deadlock, even if the application has caught that."""
         self.table_locks: TableLocks | None = None
         """For a transaction in PostgreSQL that begins with a query of the SDK's."""
         self._is_mysql = database == "mysql"
@@ -83,6 +86,19 @@ class Watch:
         """Ends the transaction's work, and returns the error to raise."""
         self.refusal = self.refusal or why
         return Misuse(why)
+
+    def note_error(self, error: BaseException) -> None:
+        if self.conflict is None and is_rollback(error):
+            self.conflict = error
+
+    @contextlib.contextmanager
+    def noting_errors(self) -> Iterator[None]:
+        """Around a statement."""
+        try:
+            yield
+        except Exception as error:
+            self.note_error(error)
+            raise
 
     def hook_rollback(self, db: Any) -> Callable[[], None]:
         """For a library that refuses `rollback()`, and goes on if that error is caught.

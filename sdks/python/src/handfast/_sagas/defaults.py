@@ -15,6 +15,10 @@ Path = tuple[str | int, ...]
 _MISSING: Any = object()
 
 
+class VaryingDefault(_types.Misfit):
+    """No later attempt can mend it, because the run has no value that all its steps share."""
+
+
 def completed(given: Any, whole: Any, schemas: list[Any], paths: set[Path], path: Path = ()) -> Any:
     """`given`, with the values that functions have added in `whole`. `paths` are the varying."""
     fits = _types.alternatives(schemas)
@@ -68,7 +72,7 @@ def _at(tree: Any, key: str | int) -> Any:
 
 
 def check_fixed(hint: Any, tree: Any, loaded: Any, place: str, warn: Callable[[str], None]) -> None:
-    """Raises `Loss` if a second reading of `tree` gives another value than `loaded`."""
+    """Raises `VaryingDefault` if a second reading of `tree` gives another value than `loaded`."""
     if loaded is tree:
         return
     again = _types.load(hint, tree, place)
@@ -80,7 +84,7 @@ def check_fixed(hint: Any, tree: Any, loaded: Any, place: str, warn: Callable[[s
     for path in varying(tree, first, second):
         name = ".".join(map(str, [place, *path]))
         if reduce(_at, path, first) != reduce(_at, path, second):
-            raise losses.Loss(
+            raise VaryingDefault(
                 f"`{name}` is made by a function, so each step and undo would get another value: "
                 "send it, or start the run with the saga in code, which makes it once"
             )
@@ -88,8 +92,11 @@ def check_fixed(hint: Any, tree: Any, loaded: Any, place: str, warn: Callable[[s
             f"the default of `{name}` is near the present time. If it comes from the clock, a "
             "later step or undo may get another value: send the field"
         )
-    # This finds the fields that the JSON leaves out.
-    losses.check(hint, loaded, again, place)
+    try:
+        # This finds the fields that the JSON leaves out.
+        losses.check(hint, loaded, again, place)
+    except losses.Loss as loss:
+        raise VaryingDefault(str(loss)) from None
 
 
 def adopted(sent: Any, given: Any, stored: Any, paths: set[Path], path: Path = ()) -> Any:

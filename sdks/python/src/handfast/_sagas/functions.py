@@ -20,7 +20,7 @@ from .._local.watch import Misuse
 from ..barrier import LATER, Refused
 from ..errors import RetryLater
 from ..template import Template
-from . import defaults, losses, outputs, returned, values
+from . import defaults, losses, lost_parts, outputs, returned, values
 
 OWN_PARAMETERS = ("input", "db", "key", "gid", "call", "item", "index", "output", "reason")
 _NAME_BYTES_MAX = 128
@@ -62,7 +62,8 @@ class Function:
         self.is_delivery = False
         self.is_external = False
         self.pauses = False
-        """Whether it is the do of a step that waits for an operator when its retries are over."""
+        """Whether it is the do of a step without `on_exhausted="abort"`."""
+        self.has_undo_with_output = False
         self.input_schema: _types.Schema | None = None
         """Set if no other function may have checked the input before this one."""
         self.saga_branches: Callable[[], Any] | None = None
@@ -142,9 +143,10 @@ class Function:
         """Runs the function, and returns its output as JSON. `output` is that of an undo's do."""
         try:
             arguments = self._arguments(call, db, output)
-        except _types.Misfit as misfit:
-            # The same body would come with every retry.
+        except defaults.VaryingDefault as misfit:
             raise BadInput({"code": "bad_input", "detail": str(misfit)[:1000]}) from misfit
+        except _types.Misfit as misfit:
+            raise self._cannot_run("bad_input", str(misfit)[:1000]) from misfit
         result = await self._result(arguments)
         if result is LATER:
             raise Misuse(
@@ -165,7 +167,15 @@ class Function:
             )
         if written.loss:
             self._warn_once("output", f"an output travels as its JSON, and {written.loss}")
+        if not written.is_complete and self.has_undo_with_output:
+            return json.dumps(lost_parts.marked(json.loads(written.body))).encode()
         return written.body
+
+    def _cannot_run(self, code: str, detail: str) -> Exception:
+        """A refusal would cancel the run, although a corrected program could finish it."""
+        if self.pauses:
+            return Misuse(f"`{self.name}` cannot take its values: {detail} ({code})")
+        return BadInput({"code": code, "detail": detail})
 
     def _warn_once(self, subject: str, message: str) -> None:
         # `setdefault` is atomic, so only one of several threads finds its own token.
@@ -228,20 +238,21 @@ class Function:
         # Without a barrier, the output of an undo's do comes in the body.
         own_output = json.loads(output) if output else body.pop("output", None)
         stored = {**body.get("outputs", {}), "output": own_output}
-        given = {name: nothing.unmarked(one) for name, one in stored.items()} | body
+        self._check_complete(stored)
+        given = {name: lost_parts.unmarked(one) for name, one in stored.items()} | body
         given |= {"db": db, "key": call._step_key, "gid": call.gid, "call": call}
         given |= {name: call.uuid_key for name in self._hints if self._sources[name].is_uuid_key}
-        # A run with input that only Python refuses ends at its first function.
+        # A run with input that only Python refuses stops at its first function.
         if self.input_schema is not None:
             warn = partial(self._warn_once, "defaults of input")
             values.check_input(self._input, body.get("input"), self.input_schema, warn)
         elif "input" not in self._hints and call.kind == "do":
-            self._load("input", self._input, body.get("input"))
+            _types.load(self._input, body.get("input"), "input")
         if output and given["output"] is None and not _types.allows_none(self._hints.get("output")):
             # An undo must not be stuck because it has declared a dict for a step without output.
             given["output"] = {}
         arguments = {
-            name: self._load(name, hint, given.get(name)) for name, hint in self._hints.items()
+            name: _types.load(hint, given.get(name), name) for name, hint in self._hints.items()
         }
         for name, hint in self._hints.items():
             if self._sources[name].is_foreign and call.kind == "do":
@@ -249,19 +260,13 @@ class Function:
                 defaults.check_fixed(hint, given.get(name), arguments[name], name, warn)
         return arguments
 
-    def _load(self, name: str, hint: Any, value: Any) -> Any:
-        try:
-            return _types.load(hint, value, name)
-        except _types.Misfit as misfit:
-            # A refusal would cancel the run, although a corrected program could finish it.
-            if self.pauses and self._has_passed_a_function(name, hint):
-                raise Misuse(
-                    f"`{name}` does not fit its type in `{self.name}`, although an earlier "
-                    "function has accepted or returned it: correct the type or its validator"
-                ) from misfit
-            raise
-
-    def _has_passed_a_function(self, name: str, hint: Any) -> bool:
-        if name == "input":
-            return hint is self._input and self.input_schema is None
-        return self._is_output(name) and not self._sources[name].is_foreign
+    def _check_complete(self, stored: Mapping[str, Any]) -> None:
+        """A mark must not pass for an output, and an undo would take `None` for "no effect"."""
+        for name in sorted(stored.keys() & self._hints.keys()):
+            what = "its step's output" if name == "output" else f"the output of `{name}`"
+            if values.is_omitted(stored[name]):
+                detail = f"{what} was too long to be kept: return a reference to it"
+                raise self._cannot_run("missing_output", detail)
+            if name == "output" and lost_parts.is_marked(stored[name]):
+                detail = f"JSON could not hold {what}, or a part of it: return plain data"
+                raise self._cannot_run("missing_output", detail)

@@ -22,6 +22,8 @@ class Output(NamedTuple):
     loss: str | None
     """Names the parts that are left out or changed."""
     has_json: bool = True
+    is_complete: bool = True
+    """Whether JSON could hold all its parts."""
 
 
 def write(hint: Any, value: Any, readers: abc.Sequence[values.Reader], place: str) -> Output:
@@ -57,7 +59,7 @@ def _write_checked(
         body = json.dumps(nothing.MARK).encode()
     names = ", ".join(f"`{name}`" for name in left_out[:10])
     loss = f"JSON cannot hold {names}, so None takes its place: return plain data, such as an id"
-    return Output(body, loss, has_json=tree is not None)
+    return Output(body, loss, has_json=tree is not None, is_complete=False)
 
 
 def write_unread(hint: Any, value: Any, place: str, *, is_undo: bool) -> bytes:

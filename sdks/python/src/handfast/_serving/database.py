@@ -12,9 +12,9 @@ from .._call import Call
 from .._db.connection import adapt, connection_async, resolved, transaction_async
 from .._db.driver_errors import is_rollback
 from .._db.isolation import set_by_session, set_by_statement
+from .._local.guards import Reopen, guarded, install_hooks, is_unused
 from .._sagas.functions import Function
 from ..errors import RetryLater
-from .guards import guarded, is_unused, watch_other_connections
 
 GuardedWork = Callable[[Any, bytes | None], object]
 """Takes `db`, and the output of the branch's do."""
@@ -32,13 +32,11 @@ async def run_behind_barrier(
 ) -> barrier.Settled:
     """Runs the work in a new transaction, unless the barrier forbids it, and commits."""
 
-    async def run(output: bytes | None, reopen: barrier._Reopen) -> object:
-        # Here too, because the barrier would record a refusal that a conflict has caused.
-        with _retrying_conflicts(isolation):
-            async with guarded(db, reopen, is_first=is_first):
-                return await resolved(work(connection, output))
+    async def run(output: bytes | None, reopen: Reopen) -> object:
+        async with guarded(db, reopen, is_first=is_first):
+            return await resolved(work(connection, output))
 
-    watch_other_connections(source)
+    install_hooks()
     with _retrying_conflicts(isolation):
         async with transaction_async(source, for_barrier=True) as connection:
             db = adapt(connection)

@@ -24,11 +24,11 @@ from .._http import Request, Response
 from .._io import block
 from .._link import start_up
 from .._link.node_calls import Deferred, Link
+from .._local.guards import install_hooks
 from .._sagas.functions import Function
 from .._serving import abandoned_threads, deployment
 from .._serving.call_hook import CallHook, around
 from .._serving.database import GuardedWork, run_behind_barrier, run_outside_barrier
-from .._serving.guards import watch_other_connections
 from .._warnings import warn
 from ..errors import OpenRuns, RetryLater, TooLate
 from ..saga import Saga, Step
@@ -93,7 +93,7 @@ class BaseSteps:
         self._sagas: dict[str, Saga] = {}
         self._deferred_registration: Deferred | None = None
         # Adding a listener is not safe while other threads run queries.
-        watch_other_connections(database)
+        install_hooks()
 
     def respond(self, request: Request, work: Work | None) -> Response:
         """Without `work`, only `ask` is answered. Errors are logged, and get 500."""

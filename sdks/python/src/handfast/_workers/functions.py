@@ -6,19 +6,18 @@ import contextlib
 import logging
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
-from .. import barrier, cancellation, json
+from .. import barrier, cancellation
 from .._call import Call
 from .._db import django_connections
 from .._db.connection import _enter, adapt, is_async_source, transaction_async
 from .._db.sql import BARRIER
+from .._local.guards import install_hooks
 from .._sagas.functions import BadInput, Function
-from .._sagas.values import OMITTED, is_omitted
 from .._serving.call_hook import CallHook, around
 from .._serving.database import is_scoped_session, run_behind_barrier, run_outside_barrier
-from .._serving.guards import watch_other_connections
 from ..errors import RetryLater
 from ..saga import Saga, Step
 from . import results
@@ -74,8 +73,8 @@ class Functions:
         self.has_blocking = any(not one.function.is_async for one in served)
         self.barrier_sources = [*{id(s.source): s.source for s in served if s.has_barrier}.values()]
         # Adding a listener is not safe while other threads run queries.
-        for source in self.barrier_sources:
-            watch_other_connections(source)
+        if self.barrier_sources:
+            install_hooks()
         for saga in sagas:
             saga._seal("given to a worker")
 
@@ -144,7 +143,7 @@ class Functions:
         self, served: _Served, call: Call, db: Any, output: bytes | None
     ) -> bytes:
         with around(self._around_call, call, served.step):
-            return await self.run_function(served.function, _without_omitted(call), db, output)
+            return await self.run_function(served.function, call, db, output)
 
     async def _run_transaction(self, served: _Served, call: Call) -> Result:
         async def work(db: Any, output: bytes | None) -> bytes:
@@ -222,21 +221,6 @@ def _source(saga: Saga, step: Step[..., Any], function: Function, database: Any)
             f"{name} does not fit its database: write {wanted}, or pass a database of its kind"
         )
     return source
-
-
-def _without_omitted(call: Call) -> Call:
-    """The mark of an output that was too long must not pass for that output."""
-    if OMITTED.encode() not in call.body:
-        return call
-    body = call.json
-    for name, output in body.get("outputs", {}).items():
-        if is_omitted(output):
-            detail = f"the output of `{name}` was too long to be kept: return a reference to it"
-            raise BadInput({"code": "missing_output", "detail": detail})
-    # An external undo can do without: it looks for the effect by the key.
-    if is_omitted(body.get("output")):
-        return replace(call, body=json.dumps({**body, "output": None}).encode())
-    return call
 
 
 @contextlib.contextmanager

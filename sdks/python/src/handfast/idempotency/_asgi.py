@@ -28,13 +28,14 @@ class AsgiMiddleware:
 
     `service` separates the keys of services that share a node. The first rule that applies counts.
 
-    `user(scope)` returns the id of the authenticated user, which then alone tells callers apart,
-    or `None` to leave that to the rule's `caller`. The id must be unique across tenants, as in
-    `tenant/id`. The function must not read the body. The routes in `exempt`, such as
-    `"POST /login"`, pass untouched.
+    Each caller has its own keys, so the middleware needs `user` or `caller`.
+    `user(scope)` returns the id of the authenticated user, or `None` to leave that to `caller`,
+    or else to the header `Authorization`. The id must be unique across tenants, as in `tenant/id`.
+    The function must not read the body. `caller` is as in a `Rule`, for requests whose rule has
+    none. The routes in `exempt`, such as `"POST /login"`, pass untouched.
 
-    With `handle_errors`, a `LockHeld` or `Busy` that the
-    application does not handle gets 409 or 429, so that a retry under the same key can work.
+    With `handle_errors`, it responds to a `LockHeld` or `Busy` that the application does not
+    handle: with 409 or 429 if the rule lets the request run again, and else with `key_unknown`.
     """
 
     def __init__(
@@ -45,10 +46,20 @@ class AsgiMiddleware:
         rules: Sequence[Rule] = (),
         *,
         user: Callable[[Message], UserId | Awaitable[UserId]] | None = None,
+        caller: Sequence[str] | None = None,
         exempt: Sequence[str] = (),
         handle_errors: bool = True,
     ) -> None:
-        self._app, self._keys = app, Keys(hf._link, service, rules, handle_errors, user, exempt)
+        self._app = app
+        self._keys = Keys(
+            hf._link,
+            service,
+            rules,
+            user=user,
+            caller=caller,
+            exempt=exempt,
+            handle_errors=handle_errors,
+        )
         # A loop holds its tasks only weakly.
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -128,13 +139,13 @@ class _Recorder:
             await self._end()
 
     async def respond_to(self, error: BaseException | None) -> bool:
-        """Whether it has told the caller to retry."""
+        """Whether it has sent a response for the error."""
         if not self._handles_errors or self._run is None or self._is_streaming:
             return False
         self._run._unhandled_error = error
-        if (retry := self._run._retry_response()) is None:
+        if (response := self._run._response_to_unhandled()) is None:
             return False
-        self._head, self._held = retry, bytearray(retry.body)
+        self._head, self._held = response, bytearray(response.body)
         await self._end()
         return True
 

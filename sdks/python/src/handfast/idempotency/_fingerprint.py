@@ -9,6 +9,7 @@ import base64
 import hashlib
 import json
 import re
+from collections.abc import Sequence
 from typing import Any
 
 from .._http import Request
@@ -70,11 +71,11 @@ def fingerprint(rule: Rule, request: Request) -> tuple[dict[str, str], bool]:
     return parts, is_whole
 
 
-def caller(rule: Rule, request: Request) -> str | None:
-    """Who sends a request. `None` if it has none of the rule's headers."""
+def caller(sources: Sequence[str], request: Request) -> str | None:
+    """Who sends a request. `None` if it has none of these headers and cookies."""
     cookies = [each.strip(" \t") for line in request.values("cookie") for each in line.split(";")]
     data = b""
-    for source in rule.caller:
+    for source in sources:
         is_cookie = source.startswith("cookie:")
         name = source.removeprefix("cookie:") if is_cookie else source.lower()
         if is_cookie:

@@ -18,7 +18,8 @@ from .._link.lease_renewal import may_pass
 from .._link.node_calls import Link, escape, present, wait_millis
 from ..errors import BadRequest, HandfastError, ProblemError, Unknown
 from ._answers import accepted, refusal, replayed
-from ._fingerprint import caller, fingerprint, of_route, of_user
+from ._callers import caller_fields, with_callers
+from ._fingerprint import fingerprint, of_route
 from ._rule import Rule
 from ._run import KEEP_TRYING, Run, log
 from ._unhandled import watch_frameworks
@@ -42,10 +43,6 @@ def _refuse(rule: Rule, code: str) -> Response:
     return refusal(rule, code, _DETAILS[code])
 
 
-def _caller(rule: Rule, request: Request, id: str | None) -> str | None:
-    return caller(rule, request) if id is None else of_user(id)
-
-
 def too_long(rule: Rule) -> Response:
     detail = f"The body of a request with a key has at most {rule.request_bytes_max} bytes."
     return refusal(rule, "body_too_long", detail)
@@ -63,16 +60,19 @@ class Keys:
         link: Link,
         service: str,
         rules: Sequence[Rule],
-        handle_errors: bool = True,
-        user: Callable[[Any], object] | None = None,
-        exempt: Sequence[str] = (),
+        *,
+        user: Callable[[Any], object] | None,
+        caller: Sequence[str] | None,
+        exempt: Sequence[str],
+        handle_errors: bool,
     ) -> None:
         if not re.fullmatch(r"[!-~]{1,200}", service):
             raise ValueError("`service` must be 1 to 200 of visible ASCII, without spaces")
         for at, rule in enumerate(rules):
             for earlier in rules[:at]:
                 rule.check_after(earlier)
-        self._link, self._service, self._rules = link, service, [*rules, Rule()]
+        self._link, self._service = link, service
+        self._rules = with_callers(rules, caller, has_user=user is not None)
         if isinstance(exempt, str) or not all(exempt):
             raise ValueError('`exempt` is a list of routes: write `exempt=["POST /login"]`')
         self._user, self._exempt = user, [Rule(route=route) for route in exempt]
@@ -123,14 +123,14 @@ class Keys:
         except BadCall as bad:
             return refusal(rule, "key_invalid", str(bad))
         id = await user_id(self._user, environ_or_scope)
-        who = _caller(rule, request, id)
-        if who is None and rule.caller_required:
-            detail = f"The request has none of these: {', '.join(rule.caller)}."
+        who = caller_fields(rule, request, id)
+        if "caller" not in who and rule.caller_required:
+            detail = f"The request has none of these: {', '.join(rule.caller or ())}."
             return refusal(rule, "caller_missing", detail)
         parts, is_whole = fingerprint(rule, request)
         begin = present(
             fingerprint=parts,
-            caller=who,
+            **who,
             lease_ms=rule.lease_ms,
             retain_ms=rule.retain_ms,
             if_unknown=rule.if_unknown,
@@ -176,8 +176,8 @@ class Keys:
         # Nobody was given this address. It must not show answers to who only knows their keys.
         if rule.if_running != "accept":
             return _refuse(rule, "no_such_key")
-        who = _caller(rule, head, await user_id(self._user, environ_or_scope))
-        look = present(fingerprint=of_route(method, path), caller=who, look=True)
+        who = caller_fields(rule, head, await user_id(self._user, environ_or_scope))
+        look = present(fingerprint=of_route(method, path), look=True, **who)
         try:
             return replayed(rule, await self._ask(key, look))
         except (HandfastError, Unknown) as error:

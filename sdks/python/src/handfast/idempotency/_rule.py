@@ -26,8 +26,11 @@ class Rule:
     """Such as `POST /payments/{id}` or `/files/{*path}`. Empty: all requests."""
     key_required: bool = False
     key_header: str = "Idempotency-Key"
-    caller: Sequence[str] = ("authorization", "cookie")
-    """The headers that tell who sends a request. `cookie:session` is one cookie."""
+    caller: Sequence[str] | None = None
+    """The headers that tell who sends a request. `cookie:session` is one cookie.
+
+    With `["nobody"]`, all callers share one set of keys. Default: the middleware's `caller`.
+    """
     caller_required: bool = False
     headers: Sequence[str] = ()
     """Headers that a repeated request must have with the same values."""
@@ -53,7 +56,7 @@ class Rule:
                 self._bad(field, "it is a string; give a list")
         for field, names in [
             ("key_header", [self.key_header]),
-            ("caller", [name for name in self.caller if not _COOKIE.fullmatch(name)]),
+            ("caller", [name for name in self.caller or () if not _COOKIE.fullmatch(name)]),
             ("headers", self.headers),
             ("secret_headers", self.secret_headers),
         ]:
@@ -70,12 +73,18 @@ class Rule:
         statuses = [*set(self.keep), *set(self.retry)]
         if len(set(statuses)) < len(statuses) or not all(200 <= s < 600 for s in statuses):
             self._bad("retry", "it and `keep` must have different statuses from 200 to 599")
-        if self.caller_required and not self.caller:
-            self._bad("caller", "it is empty, but a caller is required")
+        if self.caller is not None and not self.caller:
+            self._bad("caller", 'it is empty; name headers, or write `["nobody"]`')
+        if self._is_for_nobody and len(self.caller or ()) > 1:
+            self._bad("caller", "it has both `nobody` and headers; remove one or the other")
         if self.if_running not in ("refuse", "accept"):
             self._bad("if_running", "it must be `refuse` or `accept`")
         if self.if_unknown not in ("refuse", "run"):
             self._bad("if_unknown", "it must be `refuse` or `run`")
+
+    @property
+    def _is_for_nobody(self) -> bool:
+        return any(name.lower() == "nobody" for name in self.caller or ())
 
     def _bad(self, field: str, why: str) -> NoReturn:
         raise ValueError(f"the rule for `{self.route or 'all routes'}`: `{field}` is wrong: {why}")

@@ -133,10 +133,26 @@ class Run:
             raise StepNotRecorded(f"the result of `{name}` is not recorded: {error}") from error
         return result
 
-    def _retry_response(self) -> Response | None:
+    def _response_to_unhandled(self) -> Response | None:
         """The response in place of a 500, if the request has failed for a reason that passes."""
         error = self._unhandled_error
-        return retry_later.response_to(error) if isinstance(error, retry_later.ERRORS) else None
+        return self._response_to(error) if isinstance(error, retry_later.ERRORS) else None
+
+    def _response_to(self, error: Exception) -> Response:
+        """For `LockHeld` or `Busy`. A retry would repeat what the request has done before that."""
+        rule = self._rule
+        may_run_again = rule.if_unknown == "run" or retry_later.status_of(error) in rule.retry
+        if may_run_again or self.end == "retry":
+            return retry_later.response_to(error)
+        self.end = self.end or "unknown"
+        name = type(error).__name__
+        log.error("the idempotency key `%s` ends as unknown, after %s: %s", self._key, name, error)
+        return refusal(
+            rule,
+            "key_unknown",
+            f"The request broke off with {name}, and may have done a part of its work. If running "
+            'it again is safe, its service can allow that with the rule `if_unknown="run"`.',
+        )
 
     async def complete(self, head: Response, body: bytes | None) -> Response | None:
         """Stores the response. Returns what the caller must get in its place, if anything.

@@ -28,13 +28,14 @@ class WsgiMiddleware:
 
     `service` separates the keys of services that share a node. The first rule that applies counts.
 
-    `user(environ)` returns the id of the authenticated user, which then alone tells callers apart,
-    or `None` to leave that to the rule's `caller`. The id must be unique across tenants, as in
-    `tenant/id`. The function must not read the body. The routes in `exempt`, such as
-    `"POST /login"`, pass untouched.
+    Each caller has its own keys, so the middleware needs `user` or `caller`.
+    `user(environ)` returns the id of the authenticated user, or `None` to leave that to `caller`,
+    or else to the header `Authorization`. The id must be unique across tenants, as in `tenant/id`.
+    The function must not read the body. `caller` is as in a `Rule`, for requests whose rule has
+    none. The routes in `exempt`, such as `"POST /login"`, pass untouched.
 
-    With `handle_errors`, a `LockHeld` or `Busy` that the
-    application does not handle gets 409 or 429, so that a retry under the same key can work.
+    With `handle_errors`, it responds to a `LockHeld` or `Busy` that the application does not
+    handle: with 409 or 429 if the rule lets the request run again, and else with `key_unknown`.
     """
 
     def __init__(
@@ -45,10 +46,20 @@ class WsgiMiddleware:
         rules: Sequence[Rule] = (),
         *,
         user: Callable[[Environ], UserId] | None = None,
+        caller: Sequence[str] | None = None,
         exempt: Sequence[str] = (),
         handle_errors: bool = True,
     ) -> None:
-        self._app, self._keys = app, Keys(hf._link, service, rules, handle_errors, user, exempt)
+        self._app = app
+        self._keys = Keys(
+            hf._link,
+            service,
+            rules,
+            user=user,
+            caller=caller,
+            exempt=exempt,
+            handle_errors=handle_errors,
+        )
 
     def __call__(self, environ: Environ, start: Start) -> Iterable[bytes]:
         way = block(self._keys.way(of_wsgi(environ), environ))
@@ -85,16 +96,16 @@ class WsgiMiddleware:
                     return _Large(run, head, bytes(held), parts)
         except BaseException as error:
             run._unhandled_error = error
-            if self._keys.handles_errors and (retry := run._retry_response()):
-                return _complete(start, run, retry)
+            if self._keys.handles_errors and (instead := run._response_to_unhandled()):
+                return _complete(start, run, instead)
             response = block(run.break_off())
             if run.end == "retry" or not isinstance(error, Exception):
                 raise
             log.exception("a request broke off; it is not known whether it was done")
             return _send(start, response)
         head.body = bytes(held)
-        retry = run._retry_response() if self._keys.handles_errors else None
-        return _complete(start, run, retry or head)
+        instead = run._response_to_unhandled() if self._keys.handles_errors else None
+        return _complete(start, run, instead or head)
 
 
 class _Large:
