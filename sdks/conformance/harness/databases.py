@@ -4,6 +4,7 @@ import secrets
 import subprocess
 import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 from urllib.parse import urlsplit
@@ -52,6 +53,21 @@ class Database:
     def rival(self) -> AbstractContextManager[Callable[[str], object]]:
         """Runs statements in a transaction that wins every deadlock, and is then rolled back."""
         raise NotImplementedError
+
+    @contextmanager
+    def deadlock(self, first: str, gate: str, second: str) -> Iterator[None]:
+        """The block starts a transaction with these updates, which loses a deadlock at the last."""
+        # Other texts than its own: MariaDB still lists a statement for a moment after its response.
+        rivals_first, rivals_gate = (f"{text} AND true" for text in (first, gate))
+        with self.rival() as rival, ThreadPoolExecutor() as threads:
+            rival(second)
+            # The transaction closes the cycle only when its rival waits.
+            with self.rival() as gatekeeper:
+                gatekeeper(rivals_gate)
+                yield
+                eventually(lambda: self.is_waiting(gate))
+                threads.submit(rival, rivals_first)
+                eventually(lambda: self.is_waiting(rivals_first))
 
     def is_waiting(self, sql: str) -> bool:
         raise NotImplementedError
@@ -104,6 +120,8 @@ class Postgres(Database):
             CREATE USER {node} PASSWORD 'secret' IN ROLE {finisher};
             CREATE USER {self.name}_serial PASSWORD 'secret' IN ROLE {app};
             ALTER USER {self.name}_serial SET default_transaction_isolation = serializable;
+            ALTER USER {self.name}_serial SET role = {app};
+            ALTER USER {app} SET deadlock_timeout = '200ms';
             CREATE TABLE handfast_marker (
                 branch text PRIMARY KEY, gid text NOT NULL, at timestamptz NOT NULL DEFAULT now());
             GRANT SELECT, INSERT, DELETE ON handfast_marker TO {node};

@@ -15,7 +15,8 @@ from .workers import worker_saga
 
 def misfit(body: bytes) -> bytes:
     """Gives the input another type, as a deployment with a wrong validator would see it."""
-    return re.sub(rb'"count":\s*2', b'"count":"two"', body)
+    # In a worker's call, the arguments are a JSON text, whose quotes are escaped.
+    return re.sub(rb'(\\?")count\1:\s*2', rb"\1count\1:\1two\1", body)
 
 
 @dataclass

@@ -1,11 +1,10 @@
 """Ordinary application code in a block: caught errors, savepoints, and a customer's text."""
 
 import json
-from concurrent.futures import ThreadPoolExecutor
+from decimal import Decimal
 
 import psycopg
 import pytest
-from harness import eventually
 from harness.application import PAID
 
 # Longer than any wait of the suite, so that no deadline ends a transaction.
@@ -167,6 +166,14 @@ def test_a_customers_text_stays_text(program, block, left):
     assert left() == ("committed", [0], {"Noted": data | {"id": 7, "line": "{{pay.card}} {7"}})
 
 
+@pytest.mark.parametrize("database", ["ledger"], indirect=True)
+def test_an_amount_in_a_message_keeps_its_digits(run, node, service, name):
+    data = {"amount": Decimal("99999999999999.99")}
+    ended = run(deliver("Paid", data=data))
+    assert (ended.get("outcome"), node.ended(name)["state"]) == ("committed",) * 2, ended
+    assert data in [json.loads(one.body, parse_float=Decimal)["data"] for one in service.of(name)]
+
+
 def test_plain_strings_are_templates_on_request(program, block, left):
     charge = {"call": "POST /charges", "body": {"card": "4111"}}
     pay = {"name": "pay", "resource": "service", "kind": "step", "do": charge}
@@ -177,6 +184,11 @@ def test_plain_strings_are_templates_on_request(program, block, left):
 
 
 @pytest.mark.parametrize("database", ["ledger"], indirect=True)
+@pytest.mark.parametrize(
+    "run",
+    ["session", pytest.param("outbox", marks=pytest.mark.part("outbox_block"))],
+    indirect=True,
+)
 def test_a_saga_starts_in_a_block_only_if_it_is_meant_to_outlast_it(run, node, service, name):
     starts = saga_starts(node, name)
     ended = run(*starts, fail=True)
@@ -231,21 +243,12 @@ def test_a_write_after_the_sessions_own_end_belongs_or_raises(
 def test_a_write_after_a_caught_deadlock_does_not_stay(program, block, left, name, database):
     take = "UPDATE account SET balance = 0 WHERE name = '{}'"
     first, gate, second = (take.format(f"{name}-{which}") for which in "abc")
-    # Other texts than the block's: MariaDB still lists a statement for a moment after its response.
-    rivals_first, rivals_gate = (f"{text} AND true" for text in (first, gate))
     for which in "abc":
         database.account(f"{name}-{which}")
     actions = sql("first", first), sql("gate", gate), sql("second", second), write(name, 1)
-    with database.rival() as rival, ThreadPoolExecutor() as threads:
-        rival(second)
-        # The block closes the cycle only when its rival waits.
-        with database.rival() as gatekeeper:
-            gatekeeper(rivals_gate)
-            program.send("session", **block(*actions, write(name, 2)), fail=True)
-            eventually(lambda: database.is_waiting(gate))
-            threads.submit(rival, rivals_first)
-            eventually(lambda: database.is_waiting(rivals_first))
-        ended = program.read()
+    with database.deadlock(first, gate, second):
+        program.send("session", **block(*actions, write(name, 2)), fail=True)
+    ended = program.read()
     assert ended.get("raised", [])[:1] == ["second"], ended
     assert left() == ("aborted", [], {})
 

@@ -2,6 +2,7 @@
 
 import hashlib
 import uuid
+from copy import copy
 
 import pytest
 from harness import eventually
@@ -36,7 +37,7 @@ def keys_of(functions):
 
 
 def plain_keys(ended):
-    steps = [branch for branch in ended["branches"] if branch["kind"] == "step"]
+    steps = [branch for branch in ended["branches"] if not branch.get("wait")]
     return {branch["name"]: f"{ended['gid']}/{branch['id']}" for branch in steps}
 
 
@@ -109,8 +110,8 @@ def test_a_value_that_does_not_fit_is_refused_on_request(host, node, name, of_st
 
 @pytest.mark.part("pool_writes")
 def test_a_write_through_the_pool_belongs_to_its_step_or_fails(host, node, name, database):
-    debit = {"pool_sql": host.write(-100)["sql"]}
-    host.functions.on("do", "debit", debit | {"fail": True}, debit | {"fail": True}, debit)
+    write = {"pool_sql": host.write(-100)["sql"]}
+    host.functions.on("do", "debit", write | {"fail": True}, write | {"fail": True}, write)
     host.launch(host.saga(step("debit", **THRICE)))
     assert (node.halted(name)["outcome"], host.entries()) in [
         ("committed", [-100]),
@@ -126,12 +127,34 @@ def test_a_step_reads_through_the_pool_and_writes_outside_on_request(host, node,
     assert (node.halted(name)["state"], host.entries()) == ("committed", [1])
 
 
-def test_a_refusal_after_a_caught_conflict_is_retried(host, node, functions, ledger, name):
-    conflict = ledger.conflict(name, 1, at_prepare=False)
-    caught = {"sql": [conflict], "swallow": True, "refuse": "no credit"}
-    functions.on("do", "debit", caught, host.write(1))
+def debit(account):
+    return f"UPDATE account SET balance = balance - 30 WHERE name = '{account}'"
+
+
+def test_a_refusal_after_a_caught_serialization_failure_is_retried(host, node, ledger, name):
+    def meet_a_rival(_):
+        ledger.run(debit(name))
+        return {"sql": [debit(name)], "swallow": True, "refuse": "no credit"}
+
+    ledger.account(name)
+    host.functions.on("do", "debit", meet_a_rival, {"sql": [debit(name)]})
+    host.database = copy(ledger)
+    host.database.url = ledger.serializable_url
     host.launch(host.saga(step("debit", **THRICE)))
-    assert (node.halted(name)["state"], host.entries()) == ("committed", [1])
+    assert (node.halted(name)["state"], ledger.balance(name)) == ("committed", 40)
+
+
+def test_a_refusal_after_a_caught_deadlock_is_retried(host, node, functions, name, database):
+    accounts = [f"{name}-{which}" for which in "abc"]
+    for account in accounts:
+        database.account(account)
+    first, gate, second = statements = [*map(debit, accounts)]
+    caught = {"sql": statements, "swallow": True, "refuse": "no credit"}
+    functions.on("do", "debit", caught, {"sql": statements})
+    with database.deadlock(first, gate, second):
+        host.launch(host.saga(step("debit", **THRICE)))
+    assert node.halted(name)["state"] == "committed"
+    assert [*map(database.balance, accounts)] == [70] * 3
 
 
 def test_a_refusal_after_a_caught_constraint_stands(host, node, functions, name, database):

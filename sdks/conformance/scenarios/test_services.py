@@ -56,6 +56,28 @@ def test_a_refusal_keeps_none_of_its_work(node, served, database, name):
 
 
 @pytest.mark.part("handlers")
+def test_a_refusal_after_a_caught_deadlock_is_not_recorded(node, service, served, database, name):
+    service.rule = lambda _: httpx.Response(200, json={})
+    take = "UPDATE account SET balance = 0 WHERE name = '{}'"
+    statements = [take.format(f"{name}-{which}") for which in "abc"]
+    for which in "abc":
+        database.account(f"{name}-{which}")
+    submit(node, name, step(name, sql=statements, swallow=True, refuse=True))
+    with ThreadPoolExecutor() as pool, database.deadlock(*statements):
+        sent = pool.submit(service.of(name)[0].send, served)
+    assert (sent.result().status_code, sent.result().headers["handfast-answer"]) == (500, "failed")
+
+
+@pytest.mark.part("pool_writes")
+def test_a_write_through_the_pool_ends_with_its_handler(node, served, database, name):
+    for gid, amount, outside in [(name, 2, False), (f"{name}-outside", 3, True)]:
+        failing = step(name, pool_sql=entry(name, amount), outside=outside, fail=True)
+        submit(node, gid, failing | {"retry": {"attempts": 1}})
+        assert node.ended(gid)["state"] == "aborted"
+    assert database.entries(name) == [3]
+
+
+@pytest.mark.part("handlers")
 def test_an_error_with_a_status_is_no_refusal(node, service, served, database, name):
     submit(node, name, step(name, fail=True, status=422) | {"retry": {"attempts": 1}})
     assert node.ended(name)["reason"]["code"] == "step_timeout"
