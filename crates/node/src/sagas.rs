@@ -34,7 +34,7 @@ use handfast_node_base::{
 };
 use handfast_node_coordinator::{Rejected, Transactions};
 use handfast_runtime::now_ms;
-use handfast_saga::limits;
+use handfast_saga::{edition::KeySource, limits};
 use handfast_wire as wire;
 
 pub(crate) use self::restart::{BeginTry, MarkRestarted, RestartRun};
@@ -65,6 +65,7 @@ pub struct Definitions {
     scope: Scope,
     /// The prefix of the route whose responses the SDK marks that stores a version.
     marked_route: Option<String>,
+    key_source: KeySource,
     users: Arc<delete::Users>,
     freshness: Arc<copies::Freshness>,
     /// The sagas whose restarts all nodes are known to look for.
@@ -88,6 +89,7 @@ impl Definitions {
             pending_restarts: Arc::default(),
             scope: Scope::ALL,
             marked_route: None,
+            key_source: KeySource::default(),
         }
     }
 
@@ -96,6 +98,12 @@ impl Definitions {
     #[doc(hidden)]
     pub fn with_marked_route(self, prefix: Option<String>) -> Self {
         Self { marked_route: prefix, ..self }
+    }
+
+    /// These sagas, for a program whose functions get their idempotency keys from `key_source`.
+    #[doc(hidden)]
+    pub fn with_key_source(self, key_source: KeySource) -> Self {
+        Self { key_source, ..self }
     }
 
     /// Checks and stores a version of the saga `name`. If the same definition is stored already,
@@ -143,12 +151,22 @@ impl Definitions {
             let kept = self.sagas.store(saga, self.marked_route.clone());
             kept.map_err(|why| self.not_kept(&name, why))
         };
-        // A version that was accepted under other limits can be sent again like any other.
+        // A version that was accepted under other rules or settings can be sent again.
         let there = self.sagas.version(&definition.name, Some(definition.version));
-        if let Some(there) =
-            there.as_ref().filter(|it| self.sagas.with_limits(it).definition == definition)
+        let sent_limits = limits::take(&mut definition.clone());
+        let version = self.version_of(definition.clone(), there.as_ref().map(|it| &it.saga));
+        if let Some(same) =
+            there.as_ref().filter(|it| limits::is_same_version(&it.saga.definition, &version))
         {
-            return Ok((store(self.sagas.with_limits(there))?, false));
+            let has_other_limits =
+                self.sagas.with_limits(same).definition.defaults != definition.defaults;
+            let errors = handfast_saga::definition::validate(&definition);
+            if has_other_limits && !errors.is_empty() {
+                return Err(found(&codes::BAD_SAGA, &errors));
+            }
+            let mut saga = same.saga.clone();
+            limits::add(&mut saga.definition, sent_limits);
+            return Ok((store(saga)?, false));
         }
         lint::check_size(&definition)?;
         // These are all errors, or all warnings.
@@ -170,9 +188,6 @@ impl Definitions {
         let resources = self.transactions.coordinator().local_resources();
         let limit_ms = |name: &str| resources.iter().find(|it| it.name == name)?.call_timeout_ms;
         findings.extend(handfast_saga::call_limits(&definition, limit_ms));
-        let mut version = definition.clone();
-        limits::take(&mut version);
-        let there = there.filter(|it| !limits::is_same_version(&it.saga.definition, &version));
         if let Some(there) = there.as_ref().filter(|_| !self.allows_replacing()) {
             return Err(compare::version_taken(&version, &there.saga.definition));
         }

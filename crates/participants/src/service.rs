@@ -16,7 +16,7 @@ pub(crate) mod valid_json;
 pub use oauth2::OAuth2Settings;
 #[doc(hidden)]
 pub use request::item_id;
-pub use request::{check_call, check_rendered_call, idempotency_key, uuid_key};
+pub use request::{check_call, check_rendered_call, function_key, idempotency_key, uuid_key};
 #[doc(hidden)]
 pub use response::ServiceResponse;
 #[doc(hidden)]

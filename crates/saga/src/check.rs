@@ -51,9 +51,6 @@ pub fn validate(definition: &Definition) -> Vec<SagaFinding> {
         }
         Err(faults) => errors.extend(faults.iter().map(misplaced)),
     }
-    if errors.is_empty() {
-        errors = crate::lint::intent::errors(definition);
-    }
     errors
 }
 

@@ -1,45 +1,42 @@
-//! The defaults that a definition's `edition` chooses. No other code compares an edition.
+//! The field `edition`. It changes no default, but tells which keys a saga's functions compute.
+//!
+//! An SDK of 0.6.0 computes a function's idempotency key itself: a UUID if its source names the
+//! edition, and otherwise the gid and the branch's id. Later SDKs always write the edition, and
+//! take each key from the call. A step and its undo must get the same key from any of them.
 
-use handfast_wire::{Definition, FindingLevel, OnExhausted, SagaFinding};
+use handfast_wire::{Definition, FindingLevel, SagaFinding};
 
-use crate::finding;
+use crate::{finding, functions::has_functions};
 
-/// The edition that a new definition should have.
-pub const NEWEST: u16 = 2027;
+const ONLY: u16 = 2027;
 
-/// What an edition decides.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Edition {
-    /// What a step does when it has used up its retries, unless the definition says so itself.
-    pub on_exhausted: OnExhausted,
-    /// Whether the idempotency keys of calls are UUIDs.
-    pub has_uuid_keys: bool,
-    /// Whether a form whose meaning would be guessed is an error, and not only a warning.
-    pub needs_explicit_forms: bool,
+/// Who makes the idempotency keys of the functions of the program that sends a definition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum KeySource {
+    /// The program may compute them from its definition.
+    #[default]
+    Program,
+    /// The program takes them from the node's calls, or runs no functions.
+    Node,
 }
 
-const WITHOUT: Edition =
-    Edition { on_exhausted: OnExhausted::Abort, has_uuid_keys: false, needs_explicit_forms: false };
-
-const EDITIONS: [(u16, Edition); 1] = [(
-    NEWEST,
-    Edition { on_exhausted: OnExhausted::Pause, has_uuid_keys: true, needs_explicit_forms: true },
-)];
-
-fn known(year: u16) -> Option<Edition> {
-    EDITIONS.iter().find(|(of, _)| *of == year).map(|(_, edition)| *edition)
+/// Whether the runs of a version that is stored now have UUIDs as their keys.
+pub fn gets_uuid_keys(definition: &Definition) -> bool {
+    definition.edition.is_some() || !has_functions(definition)
 }
 
-impl Edition {
-    /// That of a definition. One with an unknown edition is not valid.
-    pub fn of(definition: &Definition) -> Self {
-        definition.edition.and_then(known).unwrap_or(WITHOUT)
+/// Whether the program that has sent a definition can serve the stored one, whatever its edition.
+pub fn fits_stored(sent: &Definition, source: KeySource, stored: &Definition) -> bool {
+    match sent.edition {
+        edition if edition == stored.edition => true,
+        Some(ONLY) => source == KeySource::Node || !has_functions(stored),
+        Some(_) => false,
+        None => !has_functions(stored),
     }
 }
 
 pub(crate) fn error(definition: &Definition) -> Option<SagaFinding> {
-    let year = definition.edition.filter(|year| known(*year).is_none())?;
-    let why = format!("there is no `edition` {year}: say `edition: {NEWEST}`, or upgrade Handfast");
+    let year = definition.edition.filter(|year| *year != ONLY)?;
+    let why = format!("there is no `edition` {year}: remove it");
     Some(finding(FindingLevel::Error, "bad_edition", None, why))
 }

@@ -1,4 +1,5 @@
-//! Warnings about definitions that can run, but should be improved.
+//! Findings about definitions that can run: errors for those that would give a wrong result, and
+//! warnings for those that should be improved. A version that is stored already runs in any case.
 
 pub(crate) mod intent;
 mod lost;
@@ -7,7 +8,7 @@ mod services;
 mod sql;
 mod waits;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fmt::Display};
 
 use handfast_wire::{
     Branch, BranchKind, Compensation, Definition, FindingLevel, OnTimeout, SagaFinding,
@@ -25,7 +26,7 @@ use crate::{
     template::{self, Use},
 };
 
-/// The errors of [`validate`], or, if there are none, the warnings.
+/// The errors of [`validate`]; or else those that refuse a new version; or else the warnings.
 pub fn lint(definition: &Definition) -> Vec<SagaFinding> {
     let (errors, defaults) = (validate(definition), definition.defaults.as_ref());
     let of_labels = unknown_fields_of_labels(definition);
@@ -36,29 +37,43 @@ pub fn lint(definition: &Definition) -> Vec<SagaFinding> {
     if !errors.is_empty() {
         return errors;
     }
-    let mut warnings = times(definition, &order, pauses);
-    warnings.extend(risks(&definition.branches, &order));
-    warnings.extend(definition.branches.iter().filter_map(needs_output));
-    warnings.extend(definition.branches.iter().filter_map(services::unknown_results));
+    let mut found = times(definition, &order, pauses);
+    found.extend(risks(&definition.branches, &order));
+    found.extend(definition.branches.iter().filter_map(needs_output));
+    found.extend(definition.branches.iter().filter_map(services::unknown_results));
     let unapplied_rule = |branch| services::unapplied_rule(branch, defaults);
-    warnings.extend(definition.branches.iter().filter_map(unapplied_rule));
-    warnings.extend(definition.branches.iter().filter_map(items_without_undo));
-    warnings.extend(unhandled_refusals(&definition.branches));
-    warnings.extend(held(&definition.branches, &order));
-    warnings.extend(deliveries(&definition.branches));
-    warnings.extend(definition.branches.iter().filter_map(constant_event_id));
-    warnings.extend(input(definition));
-    warnings.extend(of_labels);
-    warnings.extend(waits::warnings(definition, &order));
-    warnings.extend(lost::warnings(definition, &order));
-    warnings.extend(intent::warnings(definition));
+    found.extend(definition.branches.iter().filter_map(unapplied_rule));
+    found.extend(definition.branches.iter().filter_map(items_without_undo));
+    found.extend(unhandled_refusals(&definition.branches));
+    found.extend(held(&definition.branches, &order));
+    found.extend(deliveries(&definition.branches));
+    found.extend(definition.branches.iter().filter_map(constant_event_id));
+    found.extend(input(definition));
+    found.extend(of_labels);
+    found.extend(waits::warnings(definition, &order));
+    found.extend(lost::warnings(definition, &order));
+    found.extend(intent::errors(definition));
     if pauses {
         let deadline_ms = definition.deadline_ms.filter(|_| has_fixed_deadline);
-        warnings.extend(outages::of_pauses(definition, deadline_ms));
+        found.extend(outages::of_pauses(definition, deadline_ms));
     }
-    warnings.extend(outages::unapplied_pauses(&definition.branches, defaults, &order));
-    warnings.extend(outages::locks_held_for_deliveries(definition, defaults));
-    warnings
+    found.extend(outages::unapplied_pauses(&definition.branches, defaults, &order));
+    found.extend(outages::locks_held_for_deliveries(definition, defaults));
+    if found.iter().any(|it| it.level == FindingLevel::Error) {
+        found.retain(|it| it.level == FindingLevel::Error);
+    }
+    found
+}
+
+/// An error that has its cure in its message, because the API's refusal shows only that.
+fn refusal(
+    code: &str,
+    branch: Option<&Branch>,
+    message: impl Display,
+    better: impl Display,
+) -> SagaFinding {
+    let branch = branch.map(|branch| branch.name.as_str());
+    finding(FindingLevel::Error, code, branch, format!("{message}; {better}"))
 }
 
 fn warning(
@@ -164,14 +179,30 @@ fn risks(branches: &[Branch], order: &Order) -> Vec<SagaFinding> {
                 format!("partly, {order}, but {} can fail then, too; {otherwise}", left.join(", "))
             }
         };
-        let (code, what) = match burden(branch) {
-            1 => ("hard_early", "it is hard to take back"),
-            _ => ("no_undo", "it cannot be taken back"),
-        };
-        let message = format!("{what}, and when it is done {} can still fail", names.join(", "));
-        warnings.push(warning(code, Some(branch), message, advice));
+        let later = format!("when it is done {} can still fail", names.join(", "));
+        warnings.push(match burden(branch) {
+            1 => {
+                let message = format!("it is hard to take back, and {later}");
+                warning("hard_early", Some(branch), message, advice)
+            }
+            _ => no_undo(branch, &later, &advice),
+        });
     }
     warnings
+}
+
+/// The finding about a step that stays done if the run aborts `later`. It is an error unless the
+/// author has accepted that, or the step only reads.
+fn no_undo(step: &Branch, later: &str, advice: &str) -> SagaFinding {
+    let is_get = step.act.as_ref().is_some_and(|act| act.call.starts_with("GET "));
+    if step.compensation.is_some() || is_get {
+        let message = format!("it cannot be taken back, and {later}");
+        return warning("no_undo", Some(step), message, advice);
+    }
+    let message = format!("it has neither `undo` nor `compensation`, and {later}");
+    let better = "give it an `undo`; or say `compensation: easy` if there is nothing to undo, or \
+                  `compensation: none` if its effect may stay after an abort";
+    refusal("no_undo", Some(step), message, better)
 }
 
 /// Whether a branch can cause an abort. A wait for a time cannot.
@@ -287,9 +318,8 @@ fn needs_output(branch: &Branch) -> Option<SagaFinding> {
 
 /// Warns of items that stay done if a later item is refused.
 fn items_without_undo(branch: &Branch) -> Option<SagaFinding> {
-    let message = "it cannot be taken back, and when one item is done the next can still fail";
-    (branch.for_each.is_some() && burden(branch) == 2)
-        .then(|| warning("no_undo", Some(branch), message, NO_UNDO))
+    let later = "when one item is done the next can still fail";
+    (branch.for_each.is_some() && burden(branch) == 2).then(|| no_undo(branch, later, NO_UNDO))
 }
 
 /// Warns of a refusal after which the run commits as if nothing had happened.
@@ -334,7 +364,7 @@ fn constant_event_id(branch: &Branch) -> Option<SagaFinding> {
         crate::quoted(&id)
     );
     let better = "leave `id` out, so that each run gets its own";
-    Some(warning("constant_event_id", Some(branch), message, better))
+    Some(refusal("constant_event_id", Some(branch), message, better))
 }
 
 fn deliveries(branches: &[Branch]) -> Vec<SagaFinding> {
@@ -349,7 +379,7 @@ fn deliveries(branches: &[Branch]) -> Vec<SagaFinding> {
         if crate::gid_started_by(branch).and_then(constant).is_some() {
             let message = "its `gid` is the same in every run, so only the first starts a saga";
             let better = "derive it from this run, such as `gid: \"{{gid}}-next\"`";
-            warnings.push(warning("constant_gid", Some(branch), message, better));
+            warnings.push(refusal("constant_gid", Some(branch), message, better));
         } else if crate::saga_started_by(branch).is_none()
             && template::uses_in_definition(branch).is_ok_and(|uses| uses.is_empty())
         {

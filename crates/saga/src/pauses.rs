@@ -5,7 +5,6 @@ use handfast_wire::{
 };
 
 use crate::{
-    edition::Edition,
     finding,
     order::{Order, kind},
     quoted,
@@ -14,10 +13,9 @@ use crate::{
 /// The indexes of the steps that pause.
 pub fn pausing_steps(definition: &Definition) -> Vec<u8> {
     let branches = &definition.branches;
-    let usual = Edition::of(definition).on_exhausted;
     let asks = |branch: &Branch| {
         let chosen = chosen(branch, definition.defaults.as_ref());
-        is_called_step(branch) && chosen.unwrap_or(usual) == OnExhausted::Pause
+        is_called_step(branch) && chosen != Some(OnExhausted::Abort)
     };
     if !branches.iter().any(asks) {
         return Vec::new();
@@ -27,6 +25,15 @@ pub fn pausing_steps(definition: &Definition) -> Vec<u8> {
         .filter(|at| asks(&branches[*at]) && prepared_before(branches, &order, *at).is_none())
         .filter_map(|at| u8::try_from(at).ok())
         .collect()
+}
+
+/// The indexes of the other branches that pause at a fault, such as an `if` that cannot be
+/// evaluated. They have no `on_exhausted` of their own.
+pub fn pausing_at_faults(definition: &Definition) -> Vec<u8> {
+    let defaults = definition.defaults.as_ref();
+    let pauses =
+        |it: &Branch| !is_called_step(it) && chosen(it, defaults) != Some(OnExhausted::Abort);
+    (0..=u8::MAX).zip(&definition.branches).filter(|(_, it)| pauses(it)).map(|(at, _)| at).collect()
 }
 
 /// Whether a branch is a step whose own or default `on_exhausted` is `pause`.

@@ -9,6 +9,10 @@ pub const REASON: &str = "handfast-reason";
 /// The header of a start with the gid of the transaction whose step sends it.
 pub const PARENT: &str = "handfast-parent";
 
+/// The header with which a program that stores or compares a saga says `node`: its functions take
+/// their idempotency keys from the node's calls.
+pub const KEYS: &str = "handfast-keys";
+
 /// Why headers or names are not a call of Handfast.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

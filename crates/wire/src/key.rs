@@ -25,6 +25,10 @@ pub struct BeginKey {
     /// callers are different keys. Only a keyed hash of it is stored.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub caller: Option<String>,
+    /// The `caller` under which an earlier deployment may have stored this key, so that the request
+    /// does not run again. If it is empty, the key had no caller, and its response is not replayed.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub former_caller: Option<String>,
     /// How long the run lasts without a `:renew` or `:checkpoint`. Default 60000.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub lease_ms: Option<u64>,

@@ -2,7 +2,7 @@
 //! the same.
 
 use handfast_node_base::problem::{Problem, codes};
-use handfast_saga::limits;
+use handfast_saga::{edition, limits};
 use handfast_wire as wire;
 use serde_json::Value as Json;
 
@@ -22,16 +22,29 @@ impl Definitions {
         shown: fn(wire::Definition) -> wire::Definition,
     ) -> Result<wire::StoredDefinition, Problem> {
         let stored = self.stored(name, Some(definition.version)).await?;
-        let [sent, kept] = [definition, &stored.definition].map(|it| {
-            let mut version = shown(it.clone());
-            limits::take(&mut version);
-            version
-        });
+        let sent = self.version_of(shown(definition.clone()), Some(&stored));
+        let kept = self.version_of(shown(stored.definition.clone()), None);
         if limits::is_same_version(&sent, &kept) {
             Ok(stored)
         } else {
             Err(version_taken(&sent, &kept))
         }
+    }
+
+    /// A definition as it is compared with the `stored` one: without its limits, and with that
+    /// one's edition, if the difference does not matter to the sender.
+    pub(super) fn version_of(
+        &self,
+        mut definition: wire::Definition,
+        stored: Option<&wire::StoredDefinition>,
+    ) -> wire::Definition {
+        limits::take(&mut definition);
+        if let Some(stored) = stored
+            && edition::fits_stored(&definition, self.key_source, &stored.definition)
+        {
+            definition.edition = stored.definition.edition;
+        }
+        definition
     }
 }
 

@@ -28,7 +28,8 @@ pub fn errors(definition: &Definition, now_ms: u64) -> Vec<SagaFinding> {
 /// Returns the rules of a node that would store the definition.
 pub(super) fn check(definition: &Definition, now_ms: u64) -> Result<Rules, Vec<SagaFinding>> {
     check_size(definition).map_err(|problem| vec![finding(problem)])?;
-    let errors = handfast_saga::definition::validate(definition);
+    let mut errors = handfast_saga::definition::lint(definition);
+    errors.retain(|finding| finding.level == FindingLevel::Error);
     if !errors.is_empty() {
         return Err(errors);
     }

@@ -23,7 +23,7 @@ use std::{
 
 use handfast_core::id::Cluster;
 use handfast_log::{Documents, LogError};
-use handfast_saga::{Schema, limits};
+use handfast_saga::{Schema, edition, limits};
 use handfast_storage::{Collection, Directory, Part, Storage as _};
 use handfast_wire::{
     Definition, Labels, SagaFinding, SagaLine, StoredDefinition, TransactionRequest,
@@ -56,6 +56,8 @@ pub(super) struct StoredVersion {
     pub(super) saga: StoredDefinition,
     /// The prefix of the route whose responses are marked, if an SDK has stored this version.
     pub(super) marked_route: Option<String>,
+    /// Whether the idempotency keys of its runs are UUIDs.
+    pub(super) has_uuid_keys: bool,
     /// The length of its document.
     bytes: usize,
     /// The number of parts of its schema.
@@ -67,12 +69,6 @@ pub(super) struct StoredVersion {
 }
 
 impl StoredVersion {
-    fn new(saga: StoredDefinition, marked_route: Option<String>, bytes: usize) -> Arc<Self> {
-        let parts = handfast_saga::definition::parts(&saga.definition);
-        let is_withdrawn = AtomicBool::new(false);
-        Arc::new(Self { saga, marked_route, bytes, parts, schema: OnceLock::new(), is_withdrawn })
-    }
-
     /// Whether [`StoredVersion::begin`] takes no longer than reading the input.
     pub(super) fn begins_quickly(&self, input: Option<&Json>) -> bool {
         let Some(Ok(schema)) = self.schema.get() else { return false };
@@ -127,17 +123,25 @@ struct VersionDocument {
     /// Those of the definition, in which an earlier release would refuse them.
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
     labels: Labels,
+    /// Releases up to 0.6.0 did not write it, and gave such keys only with an `edition`.
+    #[serde(default)]
+    has_uuid_keys: bool,
 }
 
 impl VersionDocument {
     fn into_kept(self, bytes: usize) -> Arc<StoredVersion> {
-        let Self { mut definition, findings, applied_at_ms, marked_route, labels } = self;
+        let Self { mut definition, findings, applied_at_ms, marked_route, labels, has_uuid_keys } =
+            self;
         definition.labels = labels;
-        StoredVersion::new(
-            StoredDefinition::new(definition, findings, applied_at_ms),
+        Arc::new(StoredVersion {
+            has_uuid_keys: has_uuid_keys || definition.edition.is_some(),
+            parts: handfast_saga::definition::parts(&definition),
+            saga: StoredDefinition::new(definition, findings, applied_at_ms),
             marked_route,
             bytes,
-        )
+            schema: OnceLock::new(),
+            is_withdrawn: AtomicBool::new(false),
+        })
     }
 }
 
@@ -334,7 +338,15 @@ impl Sagas {
         let document = document_name(&saga);
         let StoredDefinition { mut definition, findings, applied_at_ms, .. } = saga;
         let labels = std::mem::take(&mut definition.labels);
-        let content = VersionDocument { definition, findings, applied_at_ms, marked_route, labels };
+        let has_uuid_keys = edition::gets_uuid_keys(&definition);
+        let content = VersionDocument {
+            definition,
+            findings,
+            applied_at_ms,
+            marked_route,
+            labels,
+            has_uuid_keys,
+        };
         let text = serde_json::to_string_pretty(&content).expect("text keys only");
         let saga = content.into_kept(text.len());
         self.check_room(&saga).map_err(NotKept::TooMuch)?;

@@ -139,6 +139,11 @@ pub fn uuid_key(gid: &str, key: &str) -> String {
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
+/// The idempotency key of a saga's function, which its undo gets too.
+pub fn function_key(gid: &str, branch_id: &str, is_uuid: bool) -> String {
+    if is_uuid { uuid_key(gid, branch_id) } else { [gid, "/", branch_id].concat() }
+}
+
 /// Checks a call whose templates may, but need not, be filled in.
 ///
 /// # Errors

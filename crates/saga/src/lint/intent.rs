@@ -1,24 +1,20 @@
-//! Finds forms whose meaning is open, and names the form that states it. They are warnings, or
-//! errors if the definition's edition needs explicit forms.
+//! Refuses forms whose meaning is open, and names the form that states it.
 
 mod quotes;
 
 use std::sync::Arc;
 
 use handfast_schema::Types;
-use handfast_wire::{
-    Branch, BranchKind, Definition, FindingLevel, Responses, SagaFinding, template::Name,
-};
+use handfast_wire::{Branch, BranchKind, Definition, Responses, SagaFinding, template::Name};
 use serde_json::Value;
 
-use super::warning;
+use super::refusal;
 use crate::{
     Expression, conditions,
     defaults::own_rules,
-    edition::Edition,
     expression::functions::Function,
     fields::calls,
-    functions::runs_function,
+    functions::{is_own_function, runs_function},
     order::kind,
     responses::{Form, Meaning, Rule, all_of, rules_of},
     template::{self, GID},
@@ -29,33 +25,6 @@ const UNDO_WITHOUT_DONE: &str = "undo_without_done";
 const UNASSIGNED_STATUSES: [u16; 3] = [398, 478, 578];
 /// A string in one of these formats is never an amount.
 const TEXT_FORMATS: [&str; 6] = ["date", "date-time", "email", "time", "uri", "uuid"];
-
-/// Whether the findings are errors. They then include the forms that only may be guessed, because
-/// a type is not known before the run.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Demand {
-    Warn,
-    Refuse,
-}
-
-pub(super) fn warnings(definition: &Definition) -> Vec<SagaFinding> {
-    findings(definition, Demand::Warn)
-}
-
-/// The errors of an otherwise valid definition, whose branches have their defaults.
-pub(crate) fn errors(definition: &Definition) -> Vec<SagaFinding> {
-    if !Edition::of(definition).needs_explicit_forms {
-        return Vec::new();
-    }
-    // The API's refusal and the workers show only the message of an error.
-    let error = |found: SagaFinding| SagaFinding {
-        level: FindingLevel::Error,
-        message: format!("{}; with an `edition`, {}", found.message, found.better),
-        better: String::new(),
-        ..found
-    };
-    findings(definition, Demand::Refuse).into_iter().map(error).collect()
-}
 
 /// The errors that a valid definition has because of the `done` and `refused` rules in its
 /// resources' settings, which `rules_at` gives by the resource's name.
@@ -74,36 +43,35 @@ pub fn errors_with_resources(
     errors(&definition).into_iter().filter(|it| it.code == UNDO_WITHOUT_DONE).collect()
 }
 
-fn findings(definition: &Definition, demand: Demand) -> Vec<SagaFinding> {
+/// The errors of an otherwise valid definition, whose branches have their defaults. They include
+/// the forms that only may be guessed, because a type is not known before the run.
+pub(super) fn errors(definition: &Definition) -> Vec<SagaFinding> {
     let schema = definition.input.as_ref().unwrap_or(&Value::Bool(true));
     let types = Types::of(schema);
     let optional_steps = optional_steps_without_fields(definition);
-    let may_be_string = |name: &[String]| may_be_numeric_string(name, schema, &types, demand);
-    let is_refused = demand == Demand::Refuse;
+    let may_be_string = |name: &[String]| may_be_numeric_string(name, schema, &types);
     let of_branch = |branch| {
-        let between_quotes = quotes::value_between_quotes(branch);
         [
-            two_strings(branch, &may_be_string, demand),
-            between_quotes.or_else(|| is_refused.then(|| quotes::value_in_syntax(branch))?),
-            undo_without_done(branch, demand),
+            two_strings(branch, &may_be_string),
+            quotes::value_between_quotes(branch).or_else(|| quotes::value_in_syntax(branch)),
+            undo_without_done(branch),
             rule_without_status(branch),
-            is_refused.then(|| null_error(branch)).flatten(),
+            null_error(branch),
             null_test(branch, &optional_steps),
         ]
     };
     definition.branches.iter().flat_map(of_branch).flatten().collect()
 }
 
-fn may_be_numeric_string(name: &[String], schema: &Value, types: &Types, demand: Demand) -> bool {
+fn may_be_numeric_string(name: &[String], schema: &Value, types: &Types) -> bool {
     if name[0] != Name::INPUT {
-        return demand == Demand::Refuse && !has_known_type(name);
+        return !has_known_type(name);
     }
     let step =
         |part: &String| part.parse::<u64>().map_or_else(|_| Value::from(&**part), Value::from);
     let path = Vec::from_iter(name[1..].iter().map(step));
     let field = name[1..].iter().fold(schema, |schema, part| &schema["properties"][part]);
     types.allows(&path, "string")
-        && (demand == Demand::Refuse || !types.allows(&path, "array"))
         && !field["format"].as_str().is_some_and(|format| TEXT_FORMATS.contains(&format))
 }
 
@@ -130,37 +98,26 @@ fn null_error(branch: &Branch) -> Option<SagaFinding> {
         let name = condition.field_judged_by_name()?;
         let message = format!("in `{field}`, a rule reads {name} without saying what null means");
         let better = format!("add `{name} != null` after `has({name})`");
-        Some(warning("rule_without_null", Some(branch), message, better))
+        Some(refusal("rule_without_null", Some(branch), message, better))
     })
 }
 
-fn two_strings(
-    branch: &Branch,
-    is_string: &dyn Fn(&[String]) -> bool,
-    demand: Demand,
-) -> Option<SagaFinding> {
+fn two_strings(branch: &Branch, is_string: &dyn Fn(&[String]) -> bool) -> Option<SagaFinding> {
     let in_templates = template::expressions(branch).into_iter();
     let mut expressions = Vec::from_iter(in_templates.map(|(field, it)| (field.to_owned(), it)));
-    if demand == Demand::Refuse {
-        expressions.extend(conditions_of_responses(branch));
-    }
+    expressions.extend(conditions_of_responses(branch));
     expressions.into_iter().find_map(|(field, expression)| {
         let (operator, [a, b]) = expression.operator_between(is_string)?;
         let (verb, other_form) = match operator {
             // It must give a list.
             Function::Add if field == "for_each" => return None,
-            Function::Add if demand == Demand::Refuse => (
+            Function::Add => (
                 "adds",
                 format!("`string({a}) + string({b})` for text, or `[] + {a} + {b}` for lists"),
             ),
-            Function::Equal(_) if demand == Demand::Refuse => {
+            Function::Equal(_) => {
                 let forms = format!("`string({a})` and `string({b})` for text");
                 ("compares", format!("{forms}, or `json({a})` and `json({b})` for any values"))
-            }
-            Function::Add => ("adds", format!("`string({a}) + string({b})` for text")),
-            Function::Equal(true) => ("compares", format!("`string({a}) == string({b})` for text")),
-            Function::Equal(false) => {
-                ("compares", format!("`string({a}) != string({b})` for text"))
             }
             _ => (
                 "orders",
@@ -170,22 +127,15 @@ fn two_strings(
                 ),
             ),
         };
-        let message = match demand {
-            Demand::Warn => format!(
-                "`{field}` {verb} the strings {a} and {b}, which can fail if both look like numbers"
-            ),
-            Demand::Refuse => {
-                format!("`{field}` {verb} {a} and {b}, which may be texts or amounts")
-            }
-        };
+        let message = format!("`{field}` {verb} {a} and {b}, which may be texts or amounts");
         let better = format!(
             "write `double({a})` and `double({b})` for numbers and amounts, or {other_form}"
         );
-        Some(warning("ambiguous_strings", Some(branch), message, better))
+        Some(refusal("ambiguous_strings", Some(branch), message, better))
     })
 }
 
-fn undo_without_done(branch: &Branch, demand: Demand) -> Option<SagaFinding> {
+fn undo_without_done(branch: &Branch) -> Option<SagaFinding> {
     let act = branch.act.as_ref().or(branch.attempt.as_ref())?;
     let of_act = rules_of(act.responses.as_deref().or(branch.responses.as_ref())?);
     let refuses_a_2xx = |rule: &Rule<'_>| {
@@ -193,8 +143,7 @@ fn undo_without_done(branch: &Branch, demand: Demand) -> Option<SagaFinding> {
             && matches!(rule.form(), Form::Condition)
             && rule.may_match_2xx()
     };
-    let judges_a_2xx =
-        |rule: &Rule<'_>| rule.defines_success() || demand == Demand::Refuse && refuses_a_2xx(rule);
+    let judges_a_2xx = |rule: &Rule<'_>| rule.defines_success() || refuses_a_2xx(rule);
     let condition = of_act.into_iter().find(judges_a_2xx)?;
     let mut later = calls(branch).filter(|(field, _)| !matches!(*field, "do" | "try"));
     let (field, _) = later.find(|(_, call)| {
@@ -209,7 +158,7 @@ fn undo_without_done(branch: &Branch, demand: Demand) -> Option<SagaFinding> {
         "give `{field}` its own rule, such as `responses: {{done: [\"body.status == \
          'refunded'\"]}}`, or `done: [200, 201, 204]` if the status is enough"
     );
-    Some(warning(UNDO_WITHOUT_DONE, Some(branch), message, better))
+    Some(refusal(UNDO_WITHOUT_DONE, Some(branch), message, better))
 }
 
 fn rule_without_status(branch: &Branch) -> Option<SagaFinding> {
@@ -227,22 +176,22 @@ fn rule_without_status(branch: &Branch) -> Option<SagaFinding> {
              may be ignored for them"
         );
         let better = "name each status, as in `status in [400, 500] && body.code == 'no_stock'`";
-        Some(warning("rule_without_status", Some(branch), message, better))
+        Some(refusal("rule_without_status", Some(branch), message, better))
     })
 }
 
 /// The steps that may be skipped or refused, and of which nothing shows that they have an output.
 /// The functions of a saga in code are left to their SDK, which knows what they return.
 fn optional_steps_without_fields(definition: &Definition) -> Vec<&Branch> {
-    let Definition { name, version, branches, .. } = definition;
+    let branches = &definition.branches;
     let uses = branches.iter().flat_map(|it| template::uses_in_definition(it).unwrap_or_default());
     let with_fields =
         Vec::from_iter(uses.filter(|it| !it.name.path.is_empty()).map(|it| it.name.root));
     let is_wanted = |step: &&Branch| {
-        let function_path = format!("/{name}/{version}/{}", step.name);
         kind(step) == BranchKind::Step
             && (step.only_if.is_some() || step.continues_on_refusal())
-            && step.act.as_ref().is_some_and(|act| !act.call.ends_with(&function_path))
+            && step.act.is_some()
+            && !is_own_function(definition, step)
             && !with_fields.contains(&step.name.as_str())
     };
     branches.iter().filter(is_wanted).collect()
@@ -261,6 +210,6 @@ fn null_test(branch: &Branch, optional_steps: &[&Branch]) -> Option<SagaFinding>
         if step.continues_on_refusal() {
             better += &format!(" or `refused({name})`");
         }
-        Some(warning("step_compared_with_null", Some(branch), message, better))
+        Some(refusal("step_compared_with_null", Some(branch), message, better))
     })
 }

@@ -1,10 +1,9 @@
 //! Warnings about what a run holds or loses while a step or a delivery keeps failing.
 
-use handfast_wire::{Branch, BranchKind, Defaults, Definition, OnExhausted, SagaFinding};
+use handfast_wire::{Branch, BranchKind, Defaults, Definition, SagaFinding};
 
 use super::warning;
 use crate::{
-    edition::Edition,
     order::{Order, kind},
     pauses::asks_to_pause,
     span,
@@ -17,15 +16,10 @@ const PAUSE_DEADLINE_MS_MIN: u64 = 24 * 3_600_000;
 /// the same in all runs.
 pub(super) fn of_pauses(definition: &Definition, deadline_ms: Option<u64>) -> Vec<SagaFinding> {
     let mut warnings = Vec::new();
-    // Where pausing is the usual way, a deadline says how long the others may wait.
-    let is_usual = Edition::of(definition).on_exhausted == OnExhausted::Pause;
-    let is_bounded = is_usual && definition.deadline_ms.is_some();
-    if !definition.locks.is_empty() && !is_bounded {
+    // A deadline says how long the others may wait.
+    if !definition.locks.is_empty() && definition.deadline_ms.is_none() {
         let message = "a paused run holds its `locks` until an operator acts";
-        let better = match is_usual {
-            true => "give the saga a `deadline`, or say `on_exhausted: abort`",
-            false => "say `on_exhausted: abort`, if other runs cannot wait so long",
-        };
+        let better = "give the saga a `deadline`, or say `on_exhausted: abort`";
         warnings.push(warning("pause_holds_locks", None, message, better));
     }
     if let Some(ms) = deadline_ms.filter(|ms| *ms < PAUSE_DEADLINE_MS_MIN) {

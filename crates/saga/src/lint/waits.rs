@@ -128,7 +128,7 @@ fn past_no_return(branches: &[Branch], order: &Order, index: usize) -> Option<Sa
                  refused, the run is stuck and nothing is undone"
             );
             let better = format!("{before}; or leave `undo` out, if it cannot be refused");
-            return Some(warning("undo_after_no_return", Some(branch), message, better));
+            return Some(super::refusal("undo_after_no_return", Some(branch), message, better));
         }
         _ if kind(branch) == BranchKind::Step
             && branch.statements().any(|(field, it)| field != "undo" && it.2.rows.is_some()) =>

@@ -16,6 +16,7 @@ use handfast_core::{
     transaction::{Input, Response, Timer},
     vote::{Cause, Proof, Refusal, Reply, RetryAfter},
 };
+use handfast_participants::service::function_key;
 use handfast_runtime::stop_point;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -284,6 +285,7 @@ impl ReplyOnce<'_> {
         let call = WorkerCall {
             lease: String::new(),
             gid: gid.to_string(),
+            key: function_key(gid, &branch, sent.has_uuid_key),
             branch,
             saga: saga.into(),
             version,

@@ -155,6 +155,10 @@ pub struct WorkerCall {
     pub gid: String,
     /// The id of the branch or item.
     pub branch: String,
+    /// The function's idempotency key, which is the same in all attempts and in the undo.
+    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub key: String,
     /// The saga's name.
     pub saga: String,
     /// Its version.

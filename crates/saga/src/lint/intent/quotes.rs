@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     fields::calls,
-    lint::warning,
+    lint::refusal,
     messages_of,
     template::{self, BodyType, EmbeddedJson, FormFields, Placeholder, Segment, is_graphql},
 };
@@ -79,7 +79,7 @@ pub(super) fn value_between_quotes(branch: &Branch) -> Option<SagaFinding> {
             call_of("raw", value),
             call_of(function, value)
         );
-        Some(warning("value_between_quotes", Some(branch), message, better))
+        Some(refusal("value_between_quotes", Some(branch), message, better))
     })
 }
 
@@ -147,7 +147,7 @@ pub(super) fn value_in_syntax(branch: &Branch) -> Option<SagaFinding> {
             call_of("json", value),
             call_of("raw", value)
         );
-        Some(warning("value_in_guessed_syntax", Some(branch), message, better))
+        Some(refusal("value_in_guessed_syntax", Some(branch), message, better))
     })
 }
 
