@@ -9,6 +9,7 @@ pub mod checks;
 mod conditions;
 mod convert;
 mod decider;
+pub(crate) mod digits;
 mod filling;
 pub(super) mod functions;
 mod items;

@@ -72,7 +72,7 @@ impl<'a> Scoped<'a> {
         gid: &str,
         branch: wire::Branch,
     ) -> Result<(bool, wire::Transaction), Problem> {
-        let (is_added, view) = self.api.add(gid, branch).await?;
+        let (is_added, view) = self.api.add(gid, branch, None).await?;
         Ok((is_added, view.into()))
     }
 

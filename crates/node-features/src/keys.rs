@@ -7,6 +7,7 @@
 
 mod checks;
 mod error;
+mod former_caller;
 mod moves;
 mod names;
 mod requests;
@@ -17,6 +18,7 @@ mod view;
 pub use self::{
     checks::{HEADERS_BYTES_MAX, RESPONSE_BYTES_MAX, check_scope},
     error::KeyError,
+    former_caller::{BeginFormerKey, FindKey},
     names::KeyBlocks,
     service::Keys,
 };

@@ -12,6 +12,8 @@ mod defaults;
 #[doc(hidden)]
 pub mod definition;
 #[doc(hidden)]
+pub mod digits;
+#[doc(hidden)]
 pub mod durations;
 #[doc(hidden)]
 pub mod edition;
@@ -74,7 +76,7 @@ pub use parse::{
     Format, Unreadable, is_kept, json, parse, parse_as, request, text, texts_by_schema, why_not,
 };
 #[doc(hidden)]
-pub use pauses::pausing_steps;
+pub use pauses::{pausing_at_faults, pausing_steps};
 pub use released::{begin, graph, graph_of, lint, parse_definition, parts, validate};
 pub use schema::Schema;
 #[doc(hidden)]

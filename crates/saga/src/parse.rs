@@ -151,8 +151,13 @@ pub fn is_kept(text: &str) -> bool {
     scan::is_kept_as_written(text)
 }
 
-/// Reads JSON that programs send. It differs from [`json`] in that long numbers are rounded, as
-/// docs/services.md says.
+/// Whether each number of this well-formed JSON passes a test.
+pub(crate) fn all_numbers(text: &str, test: fn(&str) -> bool) -> bool {
+    scan::scan(text, test).is_none()
+}
+
+/// Reads JSON that programs send. It differs from [`json`] in that long numbers are rounded, which
+/// [`digits`](crate::digits) reverses.
 ///
 /// # Errors
 /// As for [`json`].

@@ -200,6 +200,10 @@ pub struct TransactionRequest {
     #[serde(default, deserialize_with = "labels::read_labels")]
     #[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub labels: std::collections::BTreeMap<String, String>,
+    /// The request's JSON, if its other fields lack digits of a number. Only the node sets it.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub written: Option<RawJson>,
 }
 
 /// How commit or abort is decided.

@@ -24,6 +24,9 @@ pub struct Restart {
     /// Refuse the restart if the run has a caution, as a bulk restart would leave it out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_without_cautions: bool,
+    /// Restart it although a child and its parent may then do the same work in two runs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub anyway: bool,
 }
 
 /// The result of a restart.
@@ -51,7 +54,7 @@ pub struct Restarted {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gid_uses: Vec<String>,
     /// Why a bulk restart would leave this run out: `cancelled`, `refused`, `signalled`,
-    /// `no_failed_step`, `has_parent`, `before_restore`, `announced`, `step_without_undo` or
+    /// `no_failed_step`, `has_parent`, `child_twice`, `before_restore`, `announced`, `step_without_undo` or
     /// `resolved`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cautions: Vec<String>,
@@ -91,7 +94,7 @@ pub struct BulkRestarted {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restarted_as: BTreeMap<String, String>,
     /// The gids that were left out, by cause: `not_a_saga`, `subscription`, `superseded`,
-    /// `cancelled`, `refused`, `signalled`, `no_failed_step`, `has_parent`, `before_restore`,
+    /// `cancelled`, `refused`, `signalled`, `no_failed_step`, `has_parent`, `child_twice`, `before_restore`,
     /// `announced`, `step_without_undo`, `resolved` or `restarted_before`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub left_out: BTreeMap<String, Vec<String>>,

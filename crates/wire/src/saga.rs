@@ -24,8 +24,8 @@ pub struct Definition {
     pub name: String,
     /// The version, from 1. Other content needs another version.
     pub version: u32,
-    /// Chooses the safe defaults of a year; the only edition is 2027. Without one, the defaults
-    /// are those of the first release.
+    /// Only 2027, which changes no default. The SDKs write it, because the functions of a saga
+    /// without it get idempotency keys that are no UUIDs.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub edition: Option<u16>,
     /// What the saga does, for people.
@@ -90,8 +90,7 @@ pub struct Defaults {
     /// For every `do`, `try` and `message` at a service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub responses: Option<Responses>,
-    /// What happens when a step has used up its retries. If absent, it is `pause` with an
-    /// `edition`, and `abort` without one.
+    /// What happens when a step has used up its retries. The default is `pause`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_exhausted: Option<OnExhausted>,
     /// When a committed run releases its `locks`; `at_end` if absent.
@@ -230,6 +229,10 @@ pub struct RunRequest {
     /// `delay_ms` with a unit, such as `10m`.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub delay: Option<String>,
+    /// The request's JSON, if its other fields lack digits of a number. Only the node sets it.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub written: Option<crate::RawJson>,
 }
 
 /// A part of an input that does not fit its schema.

@@ -95,6 +95,10 @@ pub struct TransactionView {
     /// `GET` returns it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarted_as: Option<String>,
+    /// If it has aborted and was not restarted: the later try of its gid that has committed, or
+    /// else the newest. Only a `GET` returns it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub later_try: Option<String>,
     /// Present while the run waits for its turn to begin. Its state is then `running`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queued: Option<crate::QueuedRun>,
@@ -132,6 +136,7 @@ impl TransactionView {
             step_failures: Vec::new(),
             restart_of: None,
             restarted_as: None,
+            later_try: None,
             queued: None,
             parent: None,
         }

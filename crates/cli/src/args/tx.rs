@@ -172,6 +172,9 @@ pub struct Restart {
     /// With a filter: also restart runs that are restarts themselves.
     #[arg(long, conflicts_with = "gid")]
     pub again: bool,
+    /// Restart the run although a child and its parent may then do the same work in two runs.
+    #[arg(long, requires = "gid")]
+    pub anyway: bool,
     #[command(flatten)]
     pub reason: Reason,
 }

@@ -151,7 +151,7 @@ async fn delete(
         output.data(&saga, |saga| {
             format!("the saga {name} is deleted (versions: {}); its runs go on", versions(saga))
         });
-        starts.warn(name, IF_DELETED, output);
+        starts.warn_after_removal(name, IF_DELETED, output);
     }
     Ok(Exit::Ok)
 }
@@ -183,7 +183,11 @@ async fn withdraw(
             text = format!("{text}, and starts by name get version {}", last.definition.version);
         }
         output.data(&saga, |_| text.clone());
-        PendingStarts::count(hf, name, Some(version)).await.warn(name, IF_WITHDRAWN, output);
+        PendingStarts::count(hf, name, Some(version)).await.warn_after_removal(
+            name,
+            IF_WITHDRAWN,
+            output,
+        );
     }
     Ok(Exit::Ok)
 }
@@ -208,14 +212,6 @@ async fn lint(
 ) -> Result<Exit, Failure> {
     let findings = match file::described::<Definition>(file)? {
         Ok(definition) => {
-            // It is no finding, so that `--strict` passes the definitions that it has passed.
-            if definition.edition.is_none() {
-                output.talk(&format!(
-                    "note: this saga has no edition, so it keeps the older defaults. Give a new \
-                     version `edition: {}`; see \"Editions\" in the manual.",
-                    handfast_saga::edition::NEWEST
-                ));
-            }
             [lint::findings(&definition, now_ms()), call_limits(hf, &definition).await].concat()
         }
         Err(error) => vec![unreadable(&error)],

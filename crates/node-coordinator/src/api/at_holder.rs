@@ -50,6 +50,9 @@ pub(crate) enum ForwardedCommand {
         /// Those of `wanted`, in which a node of 0.5.0 would refuse them.
         #[serde(default)]
         labels: wire::Labels,
+        /// That of `wanted`, which is not written with it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        written: Option<Box<str>>,
         #[serde(default)]
         scope: Scope,
     },
@@ -98,7 +101,8 @@ impl ChangeTransaction {
         let Self { gid, by, command } = self;
         all.api.role.check_holds([&*gid])?;
         match command {
-            ForwardedCommand::Begin { mut wanted, trace, labels, scope } => {
+            ForwardedCommand::Begin { mut wanted, trace, labels, written, scope } => {
+                wanted.written = written.as_deref().and_then(handfast_saga::digits::written);
                 wanted.labels = labels;
                 let scoped = ScopedApi { scope: &scope, ..all };
                 encode_response(scoped.begin(*wanted, &trace, &Unlimited).await)

@@ -72,6 +72,10 @@ impl ScopedApi<'_> {
         if let Some(known) = saved.known.filter(is_in_scope) {
             details::add_details(view, &known, &live);
             view.step_failures.hide(self.scope);
+            if view.outcome == wire::Outcome::Aborted && view.restarted_as.is_none() {
+                let later = Box::pin(self.api.later_try(&view.gid)).await?;
+                view.later_try = later.filter(|later| self.scope.shows_gid(later));
+            }
             view.parent.take_if(|parent| !self.scope.shows_gid(parent));
             if let Some(queued) = &mut view.queued {
                 let saga = crate::model::view::saga_name(&known).unwrap_or_default();

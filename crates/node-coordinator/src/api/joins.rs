@@ -58,13 +58,17 @@ impl<'a> ScopedApi<'a> {
 
 impl Joined<'_> {
     /// Adds a delivery. Returns whether it was added, and the service's view of the transaction.
-    pub async fn add(&self, branch: wire::Branch) -> Result<(bool, wire::Transaction), Problem> {
+    pub async fn add(
+        &self,
+        branch: wire::Branch,
+        written: Option<wire::RawJson>,
+    ) -> Result<(bool, wire::Transaction), Problem> {
         self.scope.check_text(&[], std::slice::from_ref(&branch))?;
         let rules = self.unscoped.api.resources.get(&branch.resource).map(|it| &it.responses);
         checks::check_joined(&self.present, &self.joiner.call, &branch, rules)?;
         // A start runs with the rights of the service that adds it.
         let scoped = ScopedApi { scope: self.scope, ..self.unscoped };
-        let added = scoped.add_to(&self.present, branch, Some(&self.joiner)).await;
+        let added = scoped.add_to(&self.present, branch, written, Some(&self.joiner)).await;
         let (is_added, known) = self.scope.hidden(added)?;
         Ok((is_added, self.own_part(known.into())))
     }

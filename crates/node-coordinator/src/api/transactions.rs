@@ -105,6 +105,7 @@ impl ScopedApi<'_> {
                 let gid = wanted.gid.get_or_insert_with(|| self.scope.new_gid()).clone();
                 let command = ForwardedCommand::Begin {
                     labels: std::mem::take(&mut wanted.labels),
+                    written: wanted.written.take().map(|it| it.into_text()),
                     wanted: wanted.into(),
                     trace: trace.clone(),
                     scope: self.scope.clone(),
@@ -183,15 +184,17 @@ impl ScopedApi<'_> {
         }
     }
 
-    /// Adds a branch to an open transaction.
+    /// Adds a branch to an open transaction. `written` is its JSON, if it lacks digits of that.
     pub async fn add(
         self,
         gid: &str,
         branch: wire::Branch,
+        written: Option<wire::RawJson>,
     ) -> Result<(bool, wire::TransactionView), Problem> {
         self.scope.check_text(&[], std::slice::from_ref(&branch))?;
         self.check_transaction(gid).await?;
-        let added = async { self.add_to(&self.api.present(gid).await?, branch, None).await };
+        let added =
+            async { self.add_to(&self.api.present(gid).await?, branch, written, None).await };
         self.scope.hidden(added.await)
     }
 
@@ -200,6 +203,7 @@ impl ScopedApi<'_> {
         self,
         present: &Present,
         mut branch: wire::Branch,
+        written: Option<wire::RawJson>,
         joined_by: Option<&Joiner>,
     ) -> Result<(bool, wire::TransactionView), Problem> {
         let api = self.api;
@@ -207,6 +211,14 @@ impl ScopedApi<'_> {
         present.resolve_durations(&mut branch)?;
         let rules = checks::rules_of(&branch);
         let mut branch = self.rules.add(present, branch, api.runs.now_ms())?;
+        // The repeat of a branch that an earlier release has stored with rounded numbers is equal.
+        if let Some(written) = written
+            && present.plan.branches.iter().zip(&present.branches).all(|(planned, there)| {
+                there.name != branch.name || planned.work != branch.planned.work
+            })
+        {
+            crate::model::digits::restore(&mut branch.planned.work, written.text());
+        }
         branch.planned.joined_by = joined_by.cloned().map(Box::new);
         if present.branches.iter().all(|there| there.name != branch.name) {
             rules.iter().try_for_each(|rules| api.check_room(rules))?;

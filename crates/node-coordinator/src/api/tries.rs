@@ -9,6 +9,7 @@
 //! a stored end of an undo survives a crash.
 
 mod cancel;
+mod children;
 mod restart;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -184,6 +185,17 @@ impl Api {
     async fn stored_tries(&self, gid: &str) -> Result<StoredTries, Rejected> {
         let gid = gid.to_owned();
         self.runs.read_unless_store_is_down(move |reader| StoredTries::read(reader, &gid)).await
+    }
+
+    /// The later try of a gid that has its outcome: the one that has committed or still may, or
+    /// else the newest. A try that gave way to an earlier one has aborted beside it.
+    pub(super) async fn later_try(&self, gid: &str) -> Result<Option<String>, Rejected> {
+        let StoredTries { key, states } = self.stored_tries(gid).await?;
+        let later = states.into_iter().filter(|(number, _)| *number > split(gid).1);
+        let rank = |(number, state): &(usize, TryState)| {
+            (*state == TryState::Committed, *state == TryState::Undecided, *number)
+        };
+        Ok(later.max_by_key(rank).map(|(number, _)| key.gid(number)))
     }
 
     /// Whether the log may have a later try of this gid. It costs one look at an index.

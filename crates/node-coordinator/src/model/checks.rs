@@ -12,7 +12,7 @@ mod messages;
 mod plan;
 mod repair;
 mod responses;
-mod retry;
+pub(super) mod retry;
 mod rules;
 mod sessions;
 mod snapshot;
@@ -136,7 +136,13 @@ impl Rules {
         let ticket_hash = joins::hash_for_terms(&gid, &request)?;
         let terms = is_planned.then(|| self.terms(&request, timeout_ms, trace, now_ms));
         let terms = terms.transpose()?.map(|terms| Terms { ticket_hash, ..terms });
-        let branches = self.branches(&gid, &request, terms.as_ref(), now_ms)?;
+        let mut branches = self.branches(&gid, &request, terms.as_ref(), now_ms)?;
+        let written = plan::written_field(&request, &["branches"]);
+        for (branch, written) in
+            branches.iter_mut().zip(written.into_iter().flat_map(handfast_saga::digits::items))
+        {
+            super::digits::restore(&mut branch.planned.work, written);
+        }
         let longest_ms = match &terms {
             None => timeout_ms,
             Some(Terms { deadline_ms, .. }) => {

@@ -12,10 +12,12 @@ use handfast_node_base::{
 };
 use handfast_runtime::NotTaken;
 use handfast_wire::KeyEnd;
+use serde::{Deserialize, Serialize};
 
 /// Why a request about a key was refused. Nothing of it has happened, except with
-/// [`KeyError::NotWritten`].
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+/// [`KeyError::NotWritten`]. The nodes of a spread cluster exchange it, so its
+/// variants keep their names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyError {
     /// The request cannot be taken as it is; the text says why.

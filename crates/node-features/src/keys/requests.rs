@@ -66,20 +66,33 @@ impl Keys {
         &self,
         scope: &str,
         key: &str,
-        begin: BeginKey,
+        mut begin: BeginKey,
     ) -> Result<BegunKey, KeyError> {
         self.check_ownership().await?;
         let scope = match &begin.caller {
             Some(caller) => Cow::Owned(self.0.secret.scope(scope, caller)),
             None => Cow::Borrowed(scope),
         };
-        if begin.look {
-            return self.look(&scope, key, begin.fingerprint).await.map(BegunKey::Done);
+        match begin.former_caller.take() {
+            Some(former) => self.begin_with_former(&scope, key, begin, &former).await,
+            None => self.begin_in(&scope, key, begin).await,
         }
-        let name = checks::name(&scope, key)?;
+    }
+
+    /// As [`Keys::begin`], in a scope that already includes the caller's hash.
+    pub(super) async fn begin_in(
+        &self,
+        scope: &str,
+        key: &str,
+        begin: BeginKey,
+    ) -> Result<BegunKey, KeyError> {
+        if begin.look {
+            return self.look(scope, key, begin.fingerprint).await.map(BegunKey::Done);
+        }
+        let name = checks::name(scope, key)?;
         if self.hold().is_on() {
             // Only a stored answer is known to be still true.
-            return match self.look(&scope, key, begin.fingerprint).await {
+            return match self.look(scope, key, begin.fingerprint).await {
                 Err(KeyError::NotFound | KeyError::Running { .. } | KeyError::Unknown { .. }) => {
                     Err(KeyError::OnHold)
                 }
@@ -96,7 +109,7 @@ impl Keys {
         let gone = |request, now| Input::Gone { request, now };
         match self.0.machines.ask_or_leave(&name, input, gone).await? {
             Answer::Runs { token, attempt, lease_ms, points } => {
-                let scope = scope.into_owned();
+                let scope = scope.to_owned();
                 let owner = self.0.secret.owner(&name, token);
                 let points = view::points(points);
                 Ok(BegunKey::Running(KeyRun { scope, owner, attempt, lease_ms, points }))
@@ -230,7 +243,11 @@ impl Keys {
     }
 
     /// The current state of a key, and what its last run was asked for.
-    async fn find(&self, scope: &str, key: &str) -> Result<(IdempotencyKey, Begin), KeyError> {
+    pub(super) async fn find(
+        &self,
+        scope: &str,
+        key: &str,
+    ) -> Result<(IdempotencyKey, Begin), KeyError> {
         let name = checks::name(scope, key)?;
         let now = self.0.machines.now();
         let found = Arc::clone(&name);

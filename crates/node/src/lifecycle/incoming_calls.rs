@@ -4,7 +4,10 @@ use handfast_node_base::{
     platform::cluster::node_calls::{Call as _, serve},
     problem::Problem,
 };
-use handfast_node_features::locks::{ListLocks, ReleaseLocks, TakeLocks};
+use handfast_node_features::{
+    keys::{BeginFormerKey, FindKey},
+    locks::{ListLocks, ReleaseLocks, TakeLocks},
+};
 
 use crate::{
     lifecycle::{node::Node, share::Share},
@@ -53,6 +56,8 @@ impl Share {
             CarryOutRow::NAME => serve(body, |it: CarryOutRow| it.at(self.sagas())).await,
             CountRuns::NAME => serve(body, |it: CountRuns| it.at(coordinator, members)).await,
             CountStarts::NAME => serve(body, |it: CountStarts| it.at(coordinator, members)).await,
+            FindKey::NAME => serve(body, |it: FindKey| it.at(self.keys())).await,
+            BeginFormerKey::NAME => serve(body, |it: BeginFormerKey| it.at(self.keys())).await,
             Resume::NAME => {
                 serve(body, |_: Resume| std::future::ready(Resume::at(coordinator, self.keys())))
                     .await

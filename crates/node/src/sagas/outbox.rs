@@ -195,7 +195,8 @@ impl Definitions {
         else {
             return Vec::new();
         };
-        let input = start.input.as_ref().and_then(|input| handfast_saga::json(input.text()).ok());
+        let input =
+            start.input.as_ref().and_then(|input| handfast_saga::request(input.text()).ok());
         let Ok(run) = saga.begin(Some(gid.into()), input) else { return Vec::new() };
         let api = self.transactions.coordinator().api();
         let input = run.input.as_ref().filter(|_| api.has_concurrency(&start.saga));

@@ -46,6 +46,9 @@ pub(crate) struct RestartRun {
     is_bulk: bool,
     /// The run may itself be a restart.
     again: bool,
+    /// The operator knows that the work of a child is not done twice.
+    #[serde(default)]
+    anyway: bool,
 }
 
 /// The holder's response. A run that is left out has only the word for that.
@@ -102,6 +105,7 @@ impl Definitions {
             dry_run,
             is_bulk: wanted.only_without_cautions,
             again: true,
+            anyway: wanted.anyway,
         };
         let RestartResult { restarted, left_out } = Box::pin(command.send(self)).await?;
         let Some(word) = left_out else { return Ok(restarted) };
@@ -202,6 +206,15 @@ impl RestartRun {
                 return Ok(RestartResult::left_out(*gravest));
             }
             gravest.check(&self.gid)?;
+        }
+        if let Some(child) = check.colliding_child.as_ref().filter(|_| !self.anyway) {
+            let detail = format!(
+                "a restart of `{}` would do the work of the child `{child}` again (child_twice)",
+                self.gid
+            );
+            let cure = "Do what is left of the work by hand. If the new try reaches that same \
+                        child, or does other work, add `--anyway`.";
+            return Err(Problem::new(&codes::WRONG_STATE, detail).cure(cure));
         }
         let restarted = Box::pin(self.restart(definitions, check)).await?;
         Ok(RestartResult { restarted, left_out: None })

@@ -33,7 +33,7 @@ pub fn key_twice(text: &str) -> Option<(usize, String)> {
     scan(text, |_| true)
 }
 
-fn scan(text: &str, is_kept: fn(&str) -> bool) -> Option<(usize, String)> {
+pub(super) fn scan(text: &str, is_kept: fn(&str) -> bool) -> Option<(usize, String)> {
     let bytes = text.as_bytes();
     // Keys and numbers need these.
     bytes.iter().find(|byte| matches!(byte, b'0'..=b'9' | b':'))?;

@@ -13,6 +13,7 @@ use handfast_node::{
     coordinator::checks::Trace,
     sagas::{Definitions, Start},
 };
+use handfast_saga::edition::KeySource;
 use serde::Deserialize;
 
 use crate::{
@@ -83,6 +84,8 @@ struct Which {
         ("name" = String, Path, description = "The saga's name, as in the definition."),
         ("Handfast-Marked-Route" = Option<String>, Header, description = "The prefix of a saga in \
             code. In all runs of a new version, only marked responses are results there."),
+        ("Handfast-Keys" = Option<String>, Header, description = "`node` if the functions take their \
+            keys from their calls. A stored version may then lack the definition's `edition`."),
     ),
     request_body = wire::Definition,
     responses(
@@ -101,6 +104,7 @@ async fn apply(
     request: Request,
 ) -> Result<Json<wire::StoredDefinition>, Problem> {
     let sagas = api.sagas().within(&scope).with_marked_route(marked_route(request.headers()));
+    let sagas = sagas.with_key_source(key_source(request.headers()));
     let mut definition: wire::Definition = body::json(request).await?;
     if definition.has_hidden_values() {
         restore_hidden_values(&sagas, &name, &mut definition).await?;
@@ -123,6 +127,13 @@ async fn restore_hidden_values(
         refuse_ambiguous_values(&mut sent, definition, sagas.stored(name, Some(version)).await)?;
     }
     Ok(())
+}
+
+fn key_source(headers: &HeaderMap) -> KeySource {
+    match headers.get(wire::header::KEYS) {
+        Some(source) if source == "node" => KeySource::Node,
+        _ => KeySource::Program,
+    }
 }
 
 fn marked_route(headers: &HeaderMap) -> Option<String> {
@@ -251,7 +262,7 @@ async fn route_by_verb(
 ) -> Result<Response, Problem> {
     match name_and_verb.rsplit_once(':') {
         Some((name, "run")) => run(api.sagas(), scope, &place, name, request).await,
-        Some((name, "compare")) => compare(&api.sagas().within(&scope), role, name, request).await,
+        Some((name, "compare")) => compare(api.sagas().within(&scope), role, name, request).await,
         _ => Err(Problem::new(&codes::NO_SUCH_ROUTE, "a saga accepts `:run` or `:compare`")),
     }
 }
@@ -259,7 +270,11 @@ async fn route_by_verb(
 /// Checks that a definition is the one that is stored under its version. Nothing changes.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/sagas/{name}:compare", operation_id = "compare_saga", tag = "sagas",
-    params(("name" = String, Path, description = "The saga's name.")),
+    params(
+        ("name" = String, Path, description = "The saga's name."),
+        ("Handfast-Keys" = Option<String>, Header, description = "`node` if the functions take their \
+            keys from their calls. A stored version may then lack the definition's `edition`."),
+    ),
     request_body = wire::Definition,
     responses(
         (status = 200, description = "It is the same.", body = wire::StoredDefinition),
@@ -268,11 +283,12 @@ async fn route_by_verb(
     )
 ))]
 async fn compare(
-    sagas: &Definitions,
+    sagas: Definitions,
     role: Role,
     name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
+    let sagas = sagas.with_key_source(key_source(request.headers()));
     let mut definition: wire::Definition = body::json(request).await?;
     if role >= Role::Operate && definition.has_hidden_values() {
         // A value that stays hidden is a difference, which the comparison reports.
@@ -319,7 +335,12 @@ async fn run(
     let trace = Trace::of(request.headers());
     let marked_route = marked_route(request.headers());
     let parent = parent(request.headers());
-    let wanted: wire::RunRequest = body::json_or_empty(request).await?;
+    let body = body::declared_json_or_empty(request).await?;
+    let mut wanted = wire::RunRequest::default();
+    if !body.is_empty() {
+        wanted = body::parse(&body)?;
+        wanted.written = body::written(&body)?;
+    }
     let gid = wanted.gid.clone();
     let mut start = Start::new(name, wanted);
     start.trace = trace;

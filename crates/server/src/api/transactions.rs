@@ -148,7 +148,9 @@ async fn begin(
 ) -> Result<Response, Problem> {
     let trace = Trace::of(request.headers());
     let accepts_lease = request.headers().get("handfast-lease").is_some_and(|it| it == "accept");
-    let wanted: wire::TransactionRequest = body::json(request).await?;
+    let body = body::declared_json(request).await?;
+    let mut wanted: wire::TransactionRequest = body::parse(&body)?;
+    wanted.written = body::written(&body)?;
     if accepts_lease && wanted.open {
         api.transactions().api_within(&scope).check_leases_off()?;
     }
@@ -233,10 +235,13 @@ async fn add(
     if joined.is_none() {
         scope.check_name("gid", &gid)?;
     }
-    let added = match (NewBranch::read(request).await?, &joined) {
-        (NewBranch::Branch(branch), None) => branch_added(own.add(&gid, *branch).await?),
+    let body = body::declared_json(request).await?;
+    let added = match (NewBranch::read(&body)?, &joined) {
+        (NewBranch::Branch(branch), None) => {
+            branch_added(own.add(&gid, *branch, body::written(&body)?).await?)
+        }
         (NewBranch::Branch(branch), Some(joined)) => {
-            let (is_added, own_part) = joined.add(*branch).await?;
+            let (is_added, own_part) = joined.add(*branch, body::written(&body)?).await?;
             branch_added((is_added, own_part.into()))
         }
         (NewBranch::Session(branch), None) => {
@@ -274,18 +279,17 @@ enum NewBranch {
 
 impl NewBranch {
     /// Looks at `kind` first, so that an error names the wrong field of the type that was meant.
-    async fn read(request: Request) -> Result<Self, Problem> {
+    fn read(body: &[u8]) -> Result<Self, Problem> {
         #[derive(Deserialize)]
         struct Kind {
             kind: Option<String>,
         }
-        let body = body::declared_json(request).await?;
-        match body::parse(&body) {
+        match body::parse(body) {
             Ok(Kind { kind: Some(kind) }) if kind == "session" => {
-                body::parse(&body).map(Self::Session)
+                body::parse(body).map(Self::Session)
             }
             _ => {
-                let branch: Box<wire::Branch> = body::parse(&body)?;
+                let branch: Box<wire::Branch> = body::parse(body)?;
                 refuse_hidden_values(&branch).map(|()| Self::Branch(branch))
             }
         }
@@ -458,7 +462,7 @@ async fn retry(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     responses((status = 200, description = "The attempt has begun.", body = wire::TransactionView))
 ))]
 async fn edit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
-    let edit: wire::Edit = body::json(body).await?;
+    let edit: wire::Edit = body::exact_json(body).await?;
     refuse_hidden_values(&edit.branch)?;
     to.give(OperatorCommand::Edit(edit.into()), as_known).await
 }

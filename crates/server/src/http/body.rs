@@ -11,8 +11,12 @@ use axum::{
 };
 use handfast_node::context::Permit as _;
 use handfast_participants::http::content::decompressed;
+use handfast_wire::RawJson;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{
+    Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Problem, codes, door::RequestPermit};
@@ -47,13 +51,32 @@ pub(crate) async fn declared_json(request: Request) -> Result<Bytes, Problem> {
 /// # Errors
 /// What is wrong with the body. Nothing has happened.
 pub async fn json_or_empty<T: DeserializeOwned + Default>(request: Request) -> Result<T, Problem> {
+    let bytes = declared_json_or_empty(request).await?;
+    if bytes.is_empty() { Ok(T::default()) } else { parse(&bytes) }
+}
+
+/// As [`declared_json`], but an empty body needs no declaration.
+pub(crate) async fn declared_json_or_empty(request: Request) -> Result<Bytes, Problem> {
     let declared = check_content_type(&request);
     let bytes = bytes(request).await?;
-    if bytes.is_empty() {
-        return Ok(T::default());
+    if !bytes.is_empty() {
+        declared?;
     }
-    declared?;
-    parse(&bytes)
+    Ok(bytes)
+}
+
+/// As [`json`], for a request that cannot keep a long number, and so refuses it.
+pub(crate) async fn exact_json<T: DeserializeOwned>(request: Request) -> Result<T, Problem> {
+    let bytes = declared_json(request).await?;
+    let read = parse(&bytes)?;
+    handfast_saga::json::<IgnoredAny>(&decode(&bytes)?)
+        .map_err(|error| Problem::new(&codes::WRONG_SHAPE, error.why))?;
+    Ok(read)
+}
+
+/// The JSON of a body that was parsed, if parsing has changed one of its numbers.
+pub(crate) fn written(bytes: &[u8]) -> Result<Option<RawJson>, Problem> {
+    Ok(handfast_saga::digits::written(&decode(bytes)?))
 }
 
 /// An answer in JSON. It replaces axum's own type, whose buffer is slow for the many small pieces

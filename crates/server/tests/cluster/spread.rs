@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use axum::http::Method;
-use handfast_client::Handfast;
+use handfast_client::{
+    Error, Handfast,
+    wire::{BeginKey, BegunKey, CompleteKey, StoredResponse},
+};
 use serde_json::{Value as Json, json};
 
 use super::{
@@ -47,6 +50,37 @@ async fn spreading_joining_and_leaving_fail_no_request_and_run_none_twice() {
         assert_eq!(BTreeSet::from_iter(&names).len(), names.len(), "{metrics}");
         assert!(metrics.contains("\nhandfast_cluster_blocks 128\n"), "{metrics}");
         assert!(metrics.ends_with("\n# EOF\n"), "{metrics}");
+    }
+    tokio::join!(a.stop(), b.stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_key_of_a_former_caller_is_found_at_another_share() {
+    let Some(store) = Store::new() else { return };
+    store.spread(&[]).await;
+    let (a, b) = (store.node("a", &[]).await, store.node("b", &[]).await);
+    has_shares(&a, 2).await;
+    let hf = Handfast::connect(&b.url).await.unwrap();
+    let of = |caller: Option<&str>, former: Option<&str>| BeginKey {
+        caller: caller.map(Into::into),
+        former_caller: former.map(Into::into),
+        ..BeginKey::default()
+    };
+    let code = |begun: Result<_, Error>| begun.unwrap_err().problem().unwrap().code.clone();
+    // For about half of these, the two callers' keys have different holders.
+    for key in (0..24).map(|number| number.to_string()) {
+        let begin = async |begin: BeginKey| hf.begin_key("shop", &key, &begin).await;
+        let Ok(BegunKey::Running(run)) = begin(of(Some("token"), None)).await else { panic!() };
+        assert_eq!(code(begin(of(Some("ann"), Some("token"))).await), "key_running");
+        let response = StoredResponse { status: 201, body: key.clone(), ..Default::default() };
+        let done = CompleteKey { owner: run.owner, response: Some(response), ..Default::default() };
+        hf.complete_key(&run.scope, &key, &done).await.unwrap();
+        let again = begin(of(Some("ann"), Some("token"))).await.unwrap();
+        assert!(matches!(again, BegunKey::Done(replay) if replay.response.body == key));
+
+        assert!(matches!(begin(of(Some("bob"), Some(""))).await, Ok(BegunKey::Running(_))));
+        assert!(matches!(begin(of(None, None)).await, Ok(BegunKey::Running(_))));
+        assert_eq!(code(begin(of(Some("eve"), Some(""))).await), "key_unknown");
     }
     tokio::join!(a.stop(), b.stop());
 }

@@ -188,7 +188,9 @@ pub struct RunSaga {
     pub ack: Option<AckWhen>,
 }
 
-convert!(RunSaga <=> RunRequest { gid, input, version, wait, ack } and { labels, delay_ms, delay });
+convert!(RunSaga <=> RunRequest {
+    gid, input, version, wait, ack
+} and { labels, delay_ms, delay, written });
 
 /// The first form of [`RunCounts`], which explains the fields and has more.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -63,7 +63,7 @@ pub struct BeginTransaction {
 convert!(BeginTransaction <=> TransactionRequest {
     gid, timeout_ms, timeout, ack, wait, hold, decide, isolation, open, owner, joinable, sessions,
     deadline_ms, deadline, input, ask, locks, lock_wait_ms, lock_wait, branches
-} and { labels });
+} and { labels, written });
 
 /// The first form of [`TransactionView`], which explains the fields and has more.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -114,7 +114,7 @@ convert!(Transaction <=> TransactionView {
     gid, outcome, state, saga, decide, stuck, waiting, past_no_return, reason, decided_at_ms,
     deadline_at_ms, asking, locks, input, trace_id, joinable, join, sessions, branches, results,
     timeline
-} and { labels, step_failures, restart_of, restarted_as, queued, parent });
+} and { labels, step_failures, restart_of, restarted_as, later_try, queued, parent });
 
 /// The first form of [`ResolveRequest`], which explains the fields and has more.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,5 +1,7 @@
-//! Tells of the open transactions that may still start a version, wherever that version would
-//! otherwise seem unused.
+//! Tells of a version's open runs, and of the open transactions that may still start it, wherever
+//! that version would otherwise seem unused.
+
+use std::collections::BTreeMap;
 
 use handfast_client::{
     Handfast,
@@ -14,6 +16,9 @@ use crate::output::{Output, clean};
 pub struct PendingStarts {
     #[serde(rename = "pending_starts", skip_serializing_if = "Vec::is_empty")]
     versions: Vec<wire::PendingStarts>,
+    /// How many runs of each version are open. Those that are queued have done nothing yet.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    open_runs: BTreeMap<u32, u64>,
     /// What is missing from the count.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unchecked: Vec<String>,
@@ -33,17 +38,18 @@ impl PendingStarts {
     pub async fn count(hf: &Handfast, saga: &str, version: Option<u32>) -> Self {
         match hf.sagas().count_runs(saga).await {
             Ok(mut counts) => {
-                counts
-                    .pending_starts
-                    .retain(|it| version.is_none_or(|wanted| wanted == it.version));
-                Self { versions: counts.pending_starts, unchecked: counts.unchecked }
+                let is_wanted = |other: u32| version.is_none_or(|wanted| wanted == other);
+                counts.pending_starts.retain(|it| is_wanted(it.version));
+                let open = counts.versions.iter().filter(|it| it.open > 0 && is_wanted(it.version));
+                let open_runs = open.map(|it| (it.version, it.open)).collect();
+                Self { versions: counts.pending_starts, open_runs, unchecked: counts.unchecked }
             }
             // A saga that the caller cannot see has no starts for it.
             Err(error) if error.problem().is_some_and(|it| matches!(it.status, 403 | 404)) => {
                 Self::default()
             }
             Err(error) => {
-                Self { versions: Vec::new(), unchecked: vec![format!("pending starts: {error}")] }
+                Self { unchecked: vec![format!("pending starts: {error}")], ..Self::default() }
             }
         }
     }
@@ -55,9 +61,27 @@ impl PendingStarts {
         versions.chain(gaps).collect()
     }
 
-    /// An action to confirm, followed by the warnings.
+    /// One warning for each version that has open runs.
+    fn of_open_runs(&self, saga: &str) -> impl Iterator<Item = String> {
+        self.open_runs.iter().map(move |(version, count)| {
+            format!(
+                "{saga}@{version} has open runs ({count}), which go on, and begin if they are \
+                 queued; `handfast tx abort --saga {saga}@{version}` cancels them"
+            )
+        })
+    }
+
+    /// Prints the warnings of a removal, apart from its result.
+    pub fn warn_after_removal(&self, saga: &str, consequence: &str, output: &Output) {
+        self.of_open_runs(saga).for_each(|warning| output.talk(&format!("warning: {warning}")));
+        self.warn(saga, consequence, output);
+    }
+
+    /// A removal to confirm, followed by its warnings.
     pub fn after_action(&self, action: String, saga: &str, consequence: &str) -> String {
-        match self.warnings(saga, consequence).as_slice() {
+        let warnings =
+            Vec::from_iter(self.of_open_runs(saga).chain(self.warnings(saga, consequence)));
+        match warnings.as_slice() {
             [] => action,
             warnings => format!("{action} [{}]", warnings.join("] [")),
         }

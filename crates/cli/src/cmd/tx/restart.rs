@@ -41,6 +41,7 @@ async fn restart_one(
     let mut restart = wire::Restart::default();
     restart.reason.push_str(&args.reason);
     restart.version = args.version;
+    restart.anyway = args.anyway;
     if !args.whom.yes {
         let preview = hf.dry_restart(gid, &restart).await?;
         if args.whom.dry_run {
@@ -57,7 +58,7 @@ async fn restart_one(
 }
 
 async fn restart_many(hf: &Handfast, args: Restart, output: &Output) -> Result<Exit, Failure> {
-    let Restart { whom, version, again, reason } = args;
+    let Restart { whom, version, again, reason, .. } = args;
     let (filter, selection) = whom.filter.into_parts();
     let mut bulk = BulkRestart::default();
     bulk.reason.push_str(&reason);
@@ -290,6 +291,7 @@ fn meaning(word: &str) -> &str {
         "refused" => "it was refused for a business reason",
         "signalled" => "it took a signal, which a new try needs again",
         "no_failed_step" => "no step is known to have failed; it may have waited in vain",
+        "child_twice" => "another try of its parent or child already does the same work",
         "has_parent" => "a step of another run started it; to restart both may do its work twice",
         "before_restore" => "it is from before a restore, and a lost try of it may have committed",
         "announced" => "a delivery may have announced its abort",

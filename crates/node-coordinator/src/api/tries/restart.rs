@@ -71,8 +71,13 @@ impl ScopedApi<'_> {
         if Box::pin(self.has_parent_committed_first(&known, &shown)).await {
             objections.retain(|objection| *objection != Objection::HasParent);
         }
+        let colliding_child = Box::pin(api.colliding_child(gid, &known)).await?;
+        objections.extend(colliding_child.as_ref().map(|_| Objection::ChildTwice));
+        objections.sort_unstable();
         Ok(RestartCheck {
             objections,
+            colliding_child: colliding_child
+                .map(|child| if self.scope.shows_gid(&child) { child } else { "…".into() }),
             steps_without_undo: steps_without_undo(&shown).map(String::from).collect(),
             refusal: check_undone(gid, &known, &live, &tries).err(),
             cancelled: pending_deliveries(&known).map(|(_, name)| name.into()).collect(),

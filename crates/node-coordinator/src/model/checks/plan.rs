@@ -354,6 +354,7 @@ impl Rules {
             strict_values: true,
             has_uuid_keys: false,
             pausing_steps: Vec::new(),
+            pausing_at_faults: Vec::new(),
             releases_locks_early: false,
             labels: Vec::new(),
             restart: None,
@@ -388,7 +389,10 @@ impl Rules {
         let inputs = named.into_iter().filter(|used| used.name.root == Name::INPUT);
         let mut inputs = inputs.map(|used| Use { field: "ask", ..used });
         inputs.try_for_each(|used| check_input(&used, request.input.as_ref()))?;
-        let call = self.call("ask", &ask.call)?;
+        let mut call = self.call("ask", &ask.call)?;
+        if let Some(written) = written_field(request, &["ask", "call"]) {
+            crate::model::digits::restore_in_call(&mut call, written);
+        }
         let input = request.input.as_ref().map(Json::to_string).unwrap_or_default();
         check_call("ask", &call, &input, &[])?;
         Ok(Ask { resource: ask.resource.clone(), call }.into())
@@ -408,6 +412,14 @@ pub(super) fn check_asking(branches: &[wire::Branch]) -> Result<(), Problem> {
     }
 }
 
+/// A part of a request as it was written, if reading the request has changed a number.
+pub(super) fn written_field<'a>(
+    request: &'a TransactionRequest,
+    names: &[&str],
+) -> Option<&'a str> {
+    handfast_saga::digits::field(request.written.as_ref()?.text(), names)
+}
+
 /// Checks the input, and returns it as JSON.
 fn input(request: &TransactionRequest) -> Result<String, Problem> {
     let Some(input) = &request.input else { return Ok(String::new()) };
@@ -417,7 +429,10 @@ fn input(request: &TransactionRequest) -> Result<String, Problem> {
     if !input.is_object() {
         return bad("`input` is not an object".into());
     }
-    let text = input.to_string();
+    let mut text = input.to_string();
+    if let Some(written) = written_field(request, &["input"]) {
+        text = handfast_saga::digits::restored(&text, written);
+    }
     match text.len() {
         length if length <= bytes_max => Ok(text),
         length => bad(format!("`input` has {length} bytes; the limit is {bytes_max}")),

@@ -27,6 +27,8 @@ pub struct RestartCheck {
     /// The steps behind [`Objection::StepWithoutUndo`]. Their definition may say that they have
     /// nothing to undo.
     pub steps_without_undo: Vec<String>,
+    /// The run behind [`Objection::ChildTwice`].
+    pub colliding_child: Option<String>,
     /// Why no further try can begin now, such as an earlier try that is still being undone.
     pub refusal: Option<Problem>,
     /// The names of the deliveries that a restart cancels.
@@ -43,13 +45,14 @@ pub struct NewestTry {
     pub lacks_next_try: bool,
 }
 
-/// Why a bulk restart leaves a run out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Why a bulk restart leaves a run out, the gravest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[doc(hidden)]
 pub enum Objection {
     NotASaga,
     Subscription,
     Superseded,
+    ChildTwice,
     Cancelled,
     Refused,
     Signalled,
@@ -69,6 +72,7 @@ impl Objection {
             Self::NotASaga => "not_a_saga",
             Self::Subscription => "subscription",
             Self::Superseded => "superseded",
+            Self::ChildTwice => "child_twice",
             Self::Cancelled => "cancelled",
             Self::Refused => "refused",
             Self::Signalled => "signalled",

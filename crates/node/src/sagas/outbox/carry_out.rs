@@ -103,11 +103,12 @@ impl Definitions {
         turn: Option<&Arc<RowTurn>>,
     ) -> Result<(), Problem> {
         let scope = origin.scope();
-        let input = row.input.map(|input| handfast_saga::json(input.text())).transpose();
         let mut request = wire::RunRequest::default();
         request.gid = Some(gid.into());
-        request.input =
-            input.map_err(|why| Problem::new(&codes::BAD_INPUT, format!("`input`: {why}")))?;
+        if let Some(input) = row.input {
+            handfast_saga::digits::set_input(&mut request, input.text())
+                .map_err(|why| Problem::new(&codes::BAD_INPUT, format!("`input`: {why}")))?;
+        }
         request.version = row.version;
         request.labels = row.labels;
         request.delay_ms = Some(self.time_left(origin, row.delay.as_deref(), row.delay_ms)?);

@@ -24,8 +24,8 @@ impl Definitions {
         text: &str,
         turn: Option<&RowTurn>,
     ) -> Result<(), Problem> {
-        // A body would otherwise lose the last digits of such a number.
-        handfast_saga::json::<Json>(text)
+        // Of two equal keys in a body, only the last would be sent.
+        handfast_saga::request::<Json>(text)
             .map_err(|why| Problem::new(&codes::BAD_CALL, why.to_string()))?;
         if origin.scope.is_none() && delivery.call.as_ref().is_some_and(|call| call.sql.is_some()) {
             let detail = format!(
@@ -58,6 +58,8 @@ impl Definitions {
             responses: delivery.responses,
             ..wire::Branch::default()
         }];
+        // The row has `do` and `message` as a branch has them.
+        wanted.written = handfast_saga::digits::written(&format!(r#"{{"branches":[{text}]}}"#));
         let scope = origin.scope();
         scope.check_request(&wanted)?;
         let api = self.transactions.api_within(&scope);

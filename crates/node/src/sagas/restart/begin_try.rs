@@ -15,7 +15,7 @@ use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{input_of, saga_of};
+use super::saga_of;
 use crate::sagas::{Definitions, Start, StartOrigin, start::AbortedRun};
 
 /// How long the first record of a try may take to reach the log.
@@ -111,7 +111,9 @@ impl Start {
     pub(super) fn of_restart(gid: &str, known: &Known, next: &NextTry) -> Result<Self, Problem> {
         let mut request = wire::RunRequest::default();
         request.gid = Some(next.gid.clone());
-        request.input = Some(input_of(known)?);
+        let plan = known.plan.as_ref().ok_or(Rejected::Damaged)?;
+        handfast_saga::digits::set_input(&mut request, &plan.terms.input)
+            .map_err(|_| Rejected::Damaged)?;
         request.version = Some(next.version);
         request.wait = Some(wire::Wait::None);
         let aborted = AbortedRun { gid: gid.into(), known: known.clone() };

@@ -44,6 +44,7 @@ impl Definitions {
             scope: self.scope.clone(),
             dry_run: wanted.dry_run == Some(true),
             is_bulk: true,
+            anyway: false,
             again: wanted.again,
         };
         let transactions = self.transactions.api_within(&self.scope);

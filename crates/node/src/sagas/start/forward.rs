@@ -33,6 +33,9 @@ pub(crate) struct RunSaga {
     labels: wire::Labels,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     parent: Option<String>,
+    /// That of `wanted`, which is not written with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    written: Option<Box<str>>,
 }
 
 impl Call for RunSaga {
@@ -56,9 +59,10 @@ impl RunSaga {
         } = start;
         let holder = To::holder_of(wanted.gid.get_or_insert_with(|| scope.new_gid()));
         let labels = std::mem::take(&mut wanted.labels);
+        let written = wanted.written.take().map(wire::RawJson::into_text);
         let caused =
             if let StartOrigin::Message(caused) = origin { caused } else { Caused::default() };
-        (holder, Self { name, wanted, caused, trace, scope, marked_route, labels, parent })
+        (holder, Self { name, wanted, caused, trace, scope, marked_route, labels, parent, written })
     }
 
     /// Carries it out at a share.
@@ -72,7 +76,9 @@ impl RunSaga {
             marked_route,
             labels,
             parent,
+            written,
         } = self;
+        request.written = written.as_deref().and_then(handfast_saga::digits::written);
         request.labels = labels;
         let origin = if caused.causationid.is_some() {
             StartOrigin::Message(caused)

@@ -15,11 +15,11 @@ use handfast_node_coordinator::{
     next_try::{self, restart::restart_of},
     require_marks,
 };
-use handfast_saga::{edition::Edition, pausing_steps, with_all_default_rules};
+use handfast_saga::{pausing_at_faults, pausing_steps, with_all_default_rules};
 use handfast_wire as wire;
 
 use super::{AbortedRun, StartAtHolder, StartOrigin};
-use crate::sagas::{StoredVersion, found, restart::input_of};
+use crate::sagas::{StoredVersion, found};
 
 /// Ends the fingerprint of a run whose request asked for another version than the last one. A
 /// request without a version is no repeat of that.
@@ -32,7 +32,7 @@ impl StartAtHolder<'_> {
         request: wire::RunRequest,
         is_older: bool,
     ) -> Result<Begin, Problem> {
-        let wire::RunRequest { mut gid, input, version, wait, ack, labels, .. } = request;
+        let wire::RunRequest { mut gid, input, version, wait, ack, labels, written, .. } = request;
         let Self { definitions, start, permit, .. } = *self;
         let name = &start.saga;
         let saga = match definitions.find(name, version) {
@@ -72,6 +72,7 @@ impl StartAtHolder<'_> {
         definitions.check_names(&saga.saga.definition, &wanted)?;
         wanted.labels = self.labels_of(&saga.saga.definition, &wanted, labels)?;
         let queue_key = queue_key_of(&saga.saga.definition, &wanted)?;
+        wanted.written = written;
         wanted.wait = wait;
         wanted.ack = ack;
         let mut begin =
@@ -122,7 +123,8 @@ impl StartAtHolder<'_> {
             terms.is_from_outbox = self.start.is_from_outbox;
             terms.parent = self.start.parent.as_deref().map(Box::from);
             terms.pausing_steps = pausing_steps(&saga.saga.definition);
-            terms.has_uuid_keys = Edition::of(&saga.saga.definition).has_uuid_keys;
+            terms.pausing_at_faults = pausing_at_faults(&saga.saga.definition);
+            terms.has_uuid_keys = saga.has_uuid_keys;
             let release = defaults.as_ref().and_then(|defaults| defaults.release_locks);
             terms.releases_locks_early = release == Some(wire::ReleaseLocks::BeforeDeliveries);
         }
@@ -150,13 +152,6 @@ impl StartAtHolder<'_> {
         let no_plan = || Problem::new(&codes::BUG_HERE, "the run of a saga has no plan");
         let terms = begin.terms.as_mut().ok_or_else(no_plan)?;
         terms.restart = Some(Box::new(RestartOf { gid: gid.clone(), first_gid }));
-        // Reading and writing the input again could change the last digit of a long fraction.
-        let unchanged_input = input_of(known)?.to_string();
-        if let Some(plan) = &known.plan
-            && terms.input == unchanged_input
-        {
-            terms.input.clone_from(&plan.terms.input);
-        }
         terms.labels = known.labels().to_vec();
         terms.parent = known.plan.as_ref().and_then(|plan| plan.terms.parent.clone());
         let transactions = self.definitions.transactions.api_within(&self.start.scope);

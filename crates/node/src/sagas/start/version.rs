@@ -97,8 +97,9 @@ impl StartAtHolder<'_> {
         is_older: bool,
     ) -> Result<wire::TransactionView, Problem> {
         let response = WantedResponse::of(&request);
-        let delay_ms = handfast_saga::queues::delay_ms(request.delay.as_deref(), request.delay_ms)
-            .map_err(|detail| Problem::new(&codes::BAD_TIME, detail).cure(DELAY_CURE))?;
+        let mut delay_ms =
+            handfast_saga::queues::delay_ms(request.delay.as_deref(), request.delay_ms)
+                .map_err(|detail| Problem::new(&codes::BAD_TIME, detail).cure(DELAY_CURE))?;
         let mut begin = self.plan(request, is_older).await?;
         if let Some(first) = self.restarted_fingerprint {
             let is_same = first == begin.fingerprint;
@@ -109,6 +110,14 @@ impl StartAtHolder<'_> {
         let transactions = &self.definitions.transactions;
         transactions.api_within(&self.start.scope).pin_started_versions(&mut begin, depth).await?;
         let api = transactions.coordinator().api();
+        if begin.terms.as_ref().is_some_and(|terms| terms.parent.is_some()) {
+            Box::pin(api.admit_child(&mut begin, &self.start.saga)).await?;
+        }
+        if let StartOrigin::Restart(aborted) = &self.start.origin
+            && let Some(due_ms) = aborted.known.queue_terms().and_then(|it| it.not_before_ms)
+        {
+            delay_ms = due_ms.saturating_sub(transactions.coordinator().transaction_time_ms());
+        }
         // No caller waits for these, who could be told that a lock is held.
         let must_begin =
             matches!(self.start.origin, StartOrigin::Commit(_) | StartOrigin::Restart(_));

@@ -165,7 +165,11 @@ impl Start {
     fn of_commit(start: &SagaStart, trace: Trace) -> Result<Self, Problem> {
         let mut request = wire::RunRequest::default();
         request.gid = Some(start.gid.clone());
-        request.input = start.input.as_deref().map(exact_input).transpose()?;
+        if let Some(input) = &start.input {
+            handfast_saga::digits::set_input(&mut request, input).map_err(|why| {
+                Problem::new(&codes::BAD_INPUT, format!("`do.body.input`: {why}"))
+            })?;
+        }
         request.version = start.version;
         request.labels.clone_from(&start.labels);
         request.wait = Some(wire::Wait::None);
@@ -181,10 +185,4 @@ impl Start {
             parent: None,
         })
     }
-}
-
-/// An output can have a number with more digits than an input holds.
-fn exact_input(json: &str) -> Result<serde_json::Value, Problem> {
-    handfast_saga::json(json)
-        .map_err(|why| Problem::new(&codes::BAD_INPUT, format!("`do.body.input`: {why}")))
 }

@@ -100,7 +100,7 @@ pub(super) async fn edit(
     QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::BulkEditRequest = body::json(request).await?;
+    let mut wanted: wire::BulkEditRequest = body::exact_json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
     let command = BulkOperation::Edit(wanted.into());
     Ok(Told(api.transactions().api_within(&scope).bulk(command, &by.0).await?))
