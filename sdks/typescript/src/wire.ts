@@ -225,6 +225,11 @@ export type BeginKey = {
   wait_ms?: number;
   /** Who runs the request, for people: such as the host and the process. */
   worker?: string;
+  /**
+   * Who sends the request: any text, such as the `Authorization` header. Keys of different
+   * callers are different keys. Only a keyed hash of it is stored.
+   */
+  former_caller?: string;
 };
 
 /** A transaction to run. */
@@ -3836,6 +3841,11 @@ export type Transaction = {
   trace_id?: string;
   /** The branches that wait for a signal, a time or a reply now. */
   waiting?: Array<Waiting>;
+  /**
+   * The gid under which an operator has restarted this aborted run. That try may commit. Only a
+   * `GET` returns it.
+   */
+  later_try?: string;
 };
 
 /**
@@ -3995,6 +4005,8 @@ export type WorkerCall = {
   verb: string;
   /** Its version. */
   version: number;
+  /** The function's idempotency key, which is the same in all attempts and in the undo. */
+  key: string;
 };
 
 /** What a function has raised. */

@@ -516,6 +516,7 @@ class WorkerCall(TypedDict):
     timeout_ms: int
     verb: str
     version: int
+    key: str
 
 
 class WorkerException(TypedDict, total=False):
@@ -594,6 +595,7 @@ class BeginKey(TypedDict, total=False):
     retain_ms: int
     wait_ms: int
     worker: str
+    former_caller: str
 
 
 class RunSaga(TypedDict, total=False):
@@ -1385,6 +1387,7 @@ class Transaction(_Transaction, total=False):
     timeline: list[TimelineEntry]
     trace_id: str
     waiting: list[Waiting]
+    later_try: str
 
 
 class FlowList(TypedDict):

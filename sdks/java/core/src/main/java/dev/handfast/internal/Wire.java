@@ -65,6 +65,7 @@ public interface Wire {
   interface BeginKey {
     String CALLER = "caller";
     String FINGERPRINT = "fingerprint";
+    String FORMER_CALLER = "former_caller";
     String IF_UNKNOWN = "if_unknown";
     String LEASE_MS = "lease_ms";
     String LOOK = "look";
@@ -947,6 +948,7 @@ public interface Wire {
     String JOIN = "join";
     String JOINABLE = "joinable";
     String LABELS = "labels";
+    String LATER_TRY = "later_try";
     String LOCKS = "locks";
     String OUTCOME = "outcome";
     String PARENT = "parent";
@@ -1011,6 +1013,7 @@ public interface Wire {
     String BRANCH = "branch";
     String GID = "gid";
     String HEADERS = "headers";
+    String KEY = "key";
     String LEASE = "lease";
     String SAGA = "saga";
     String STEP = "step";
