@@ -98,7 +98,9 @@ impl Proxy {
 /// The flags of a proxy before the service.
 pub fn flags(orders: &Orders) -> Vec<String> {
     let upstream = format!("http://127.0.0.1:{}", orders.port);
-    ["--upstream", &upstream, "--admin", "127.0.0.1:0"].map(Into::into).into()
+    ["--upstream", &upstream, "--caller", "authorization", "--admin", "127.0.0.1:0"]
+        .map(Into::into)
+        .into()
 }
 
 /// Sends new requests for so long; returns their rate.

@@ -196,6 +196,9 @@ fn a_busy_port_is_reported_with_its_own_flag() {
     let (busy, dir) = (busy.local_addr().unwrap().to_string(), tempfile::tempdir().unwrap());
     let proxy =
         ["proxy", "--upstream", "http://127.0.0.1:1", "--data-dir", dir.path().to_str().unwrap()];
+    let (code, _, err) = run(&[&proxy[..], &["--listen", &busy, "--admin", &busy]].concat());
+    assert!(code == 2 && err.contains("--caller nobody"), "{code} {err}");
+    let proxy = [&proxy[..], &["--caller", "nobody"]].concat();
     for (flag, other) in [("--admin", "--listen"), ("--listen", "--admin")] {
         let (code, _, err) = run(&[&proxy[..], &[flag, &busy, other, "127.0.0.1:0"]].concat());
         assert!(code == 1 && err.contains(flag) && !err.contains(other), "{code} {err}");

@@ -10,7 +10,8 @@
 //! async fn pay() -> &'static str { "paid" }
 //! let app: Router = Router::new()
 //!     .route("/payments", post(pay))
-//!     .layer(Idempotency::new(Memory::new()));
+//!     .layer(Idempotency::new(Memory::new()).caller(["x-api-key"])?);
+//! # Ok::<(), handfast_client::idempotency::BadRule>(())
 //! ```
 //!
 //! `docs/reference/idempotency.md` is the manual.
@@ -24,9 +25,11 @@
 //! [`KeyEnd`](crate::wire::KeyEnd) in the extensions of its response.
 
 mod answer;
+mod caller;
 mod digest;
 mod exchange;
 mod fingerprint;
+mod former_caller;
 mod json;
 mod memory;
 mod node;
@@ -57,6 +60,14 @@ use tower_service::Service;
 
 #[cfg(feature = "idempotency-redis")]
 pub use self::redis::Redis;
+use self::{
+    caller::{CallerHeaders, Identity},
+    exchange::{Answer, Exchange, whole},
+    polling::Polled,
+    refusal::Refusal,
+    rule::Checked,
+    stream::{BoxError, Streamed},
+};
 pub use self::{
     digest::BodyDigest,
     memory::Memory,
@@ -66,16 +77,12 @@ pub use self::{
     run::{Run, StepError},
     store::{Begun, Store, StoreError},
 };
-use self::{
-    exchange::{Answer, Exchange, whole},
-    fingerprint::{caller, of_user},
-    polling::Polled,
-    refusal::Refusal,
-    rule::Checked,
-    stream::{BoxError, Streamed},
-};
 
 const KEY: HeaderName = HeaderName::from_static("idempotency-key");
+const NO_CALLER: &str = "it is missing, so the keys of different callers cannot be told apart. \
+    Name the headers that identify a caller and stay the same in a retry, as in `caller = \
+    [\"x-api-key\"]`; or write `caller = [\"nobody\"]` for one shared set of keys; or give the layer \
+    a `user` function";
 
 /// The body of a request as the service gets it: untouched, or read already.
 pub type RequestBody<B> = Either<B, Full<Bytes>>;
@@ -85,6 +92,9 @@ pub type ResponseBody<B> = Either<B, Either<Full<Bytes>, Streamed>>;
 type UserOf = Arc<dyn Fn(&Parts) -> Option<String> + Send + Sync>;
 
 /// A layer that does each request once. See the [module](self).
+///
+/// It must be told who sends a request: by [`user`](Self::user), by [`caller`](Self::caller), or by
+/// its rules. Adding it to a service panics if [`check`](Self::check) fails.
 #[derive(Clone)]
 pub struct Idempotency<S> {
     store: S,
@@ -93,6 +103,8 @@ pub struct Idempotency<S> {
     /// Rules of which only the routes count.
     exempt: Vec<Arc<Checked>>,
     user: Option<UserOf>,
+    /// For the requests whose rule has no `caller`.
+    caller: Option<CallerHeaders>,
     /// Warns of the first request for which `user` has no id.
     missing_user: Arc<Once>,
 }
@@ -109,6 +121,7 @@ impl<S: Store> Idempotency<S> {
             default: Arc::new(default),
             exempt: Vec::new(),
             user: None,
+            caller: None,
             missing_user: Arc::new(Once::new()),
         }
     }
@@ -127,14 +140,30 @@ impl<S: Store> Idempotency<S> {
 
     /// Tells callers apart by the id of the authenticated user, so that a retry with a renewed
     /// token or another cookie gets the stored response. If `user` returns `None` or an empty id,
-    /// the rule's [`caller`](Rule::caller) applies. Otherwise no header counts, so the id must be
-    /// unique across tenants, as in `tenant/id`.
+    /// the headers in [`caller`](Self::caller) apply, or `Authorization` if none are named.
+    /// Otherwise no header counts, so the id must be unique across tenants, as in `tenant/id`.
     ///
     /// The layer that authenticates must run first, so add it to the router after this one.
     #[must_use]
     pub fn user(mut self, user: impl Fn(&Parts) -> Option<String> + Send + Sync + 'static) -> Self {
         self.user = Some(Arc::new(user));
         self
+    }
+
+    /// Tells callers apart by these headers, where no rule has a [`caller`](Rule::caller) of its
+    /// own. They must stay the same in a retry. `["nobody"]` gives all requests one shared set of
+    /// keys.
+    ///
+    /// # Errors
+    /// The list has a text that names no header or cookie.
+    pub fn caller(
+        mut self,
+        headers: impl IntoIterator<Item: Into<String>>,
+    ) -> Result<Self, BadRule> {
+        let names = Vec::from_iter(headers.into_iter().map(Into::into));
+        let bad = |why| BadRule { route: String::new(), field: "caller", why };
+        self.caller = CallerHeaders::parse(&names).map_err(bad)?;
+        Ok(self)
     }
 
     /// Passes the requests of a [route](Rule::route) on untouched, such as `POST /login`, whatever
@@ -161,6 +190,9 @@ impl<S: Clone, H> Layer<H> for Idempotency<S> {
     type Service = IdempotencyService<S, H>;
 
     fn layer(&self, service: H) -> Self::Service {
+        if let Err(why) = self.check() {
+            panic!("the layer for idempotency keys cannot start: {why}");
+        }
         IdempotencyService { keys: self.clone(), service }
     }
 }
@@ -194,6 +226,30 @@ enum Way {
 }
 
 impl<S> Idempotency<S> {
+    /// Checks that every request that can have a key has a declared caller.
+    ///
+    /// # Errors
+    /// The first rule without a caller. For the requests that no rule matches, its route is empty.
+    pub fn check(&self) -> Result<(), BadRule> {
+        let has_unmatched = !self.rules.iter().any(|rule| rule.applies_to_all());
+        for rule in self.rules.iter().chain(has_unmatched.then_some(&self.default)) {
+            let why = match self.named_headers(rule) {
+                None if self.user.is_none() => NO_CALLER,
+                Some(headers) if headers.is_nobody() && rule.rule.caller_required => {
+                    "it is `nobody`, but `caller_required` is set: name a header, or remove that"
+                }
+                _ => continue,
+            };
+            let route = rule.rule.route.clone();
+            return Err(BadRule { route, field: "caller", why: why.into() });
+        }
+        Ok(())
+    }
+
+    fn named_headers<'a>(&'a self, rule: &'a Checked) -> Option<&'a CallerHeaders> {
+        rule.caller.as_ref().or(self.caller.as_ref())
+    }
+
     fn way<B>(&self, request: &Request<B>) -> Way {
         let (method, path) = (request.method(), request.uri().path());
         if let Some(polled) = Polled::read(method, path) {
@@ -213,7 +269,7 @@ impl<S> Idempotency<S> {
         }
     }
 
-    fn caller_of(&self, rule: &Checked, head: &Parts) -> Option<String> {
+    fn caller_of(&self, rule: &Checked, head: &Parts) -> Identity {
         let user = self.user.as_ref().and_then(|user| user(head)).filter(|id| !id.is_empty());
         if self.user.is_some() && user.is_none() && head.headers.contains_key("authorization") {
             self.missing_user.call_once(|| {
@@ -223,7 +279,10 @@ impl<S> Idempotency<S> {
                 );
             });
         }
-        user.map(|id| of_user(&id)).or_else(|| caller(rule, &head.headers))
+        let headers = self.named_headers(rule).cloned();
+        headers
+            .unwrap_or_else(CallerHeaders::authorization)
+            .identify(user.as_deref(), &head.headers)
     }
 
     fn rule_of(&self, method: &Method, path: &str) -> Arc<Checked> {

@@ -4,7 +4,7 @@
 //!
 //! 1. `headers`: its headers become those for the service, or it is refused.
 //! 2. `spool`: if it has a key and a large body, the body is written to a file.
-//! 3. [`Idempotency`]: if it has a key, it runs, or gets the answer of an earlier one. The keys are
+//! 3. `Idempotency`: if it has a key, it runs, or gets the answer of an earlier one. The keys are
 //!    in this process (`keys`) or at a node.
 //! 4. `forward`: it goes to the `upstream`, and the answer comes back, after `interim` ones.
 //! 5. `cors`: the answer gets the headers that a browser needs.
@@ -35,7 +35,7 @@ use axum::{
 use futures_util::{FutureExt as _, future::BoxFuture};
 use handfast_client::{
     Handfast,
-    idempotency::{Idempotency, Node, Rule, has_key, system::KeySystem},
+    idempotency::{Node, has_key, system::KeySystem},
 };
 use handfast_core::id::Cluster;
 use handfast_log::LogError;
@@ -165,6 +165,9 @@ impl Proxy {
     /// # Errors
     /// It did not start; nothing has happened.
     pub async fn open(config: ProxyConfig) -> Result<Self, ProxyError> {
+        if !matches!(config.keys, KeysAt::Nowhere) {
+            config.settings.check_callers().map_err(ProxyError::Config)?;
+        }
         Self::boxed_start(config).await
     }
 
@@ -195,7 +198,6 @@ impl Proxy {
         forward.register(&mut metrics);
         let (runs, running) = mpsc::channel(1);
         let (log_failed, broken) = oneshot::channel();
-        let rules = config.settings.rules.clone();
         let ((exchange, has_key), own_keys) = match config.keys {
             KeysAt::Own => {
                 let retention = Duration::from_millis(config.settings.retention_ms);
@@ -204,10 +206,10 @@ impl Proxy {
                 let keys = Keys::start(&config.data_dir, &cluster, retention, on_broken)?;
                 keys.register(&mut metrics);
                 let store = OwnKeys { keys: keys.clone(), scope: OWN_SCOPE.into() };
-                (with_keys(store, runs, &rules, forward)?, Some(keys))
+                (with_keys(store, runs, &config.settings, forward)?, Some(keys))
             }
             KeysAt::Node(node, scope) => {
-                (with_keys(Node::new(node, scope), runs, &rules, forward)?, None)
+                (with_keys(Node::new(node, scope), runs, &config.settings, forward)?, None)
             }
             KeysAt::Nowhere => {
                 let plain = |request: Request<_>| request.map(Either::Left);
@@ -217,7 +219,7 @@ impl Proxy {
         let front = Front {
             exchange,
             has_key,
-            spool: Spool::new(config.data_dir, &rules),
+            spool: Spool::new(config.data_dir, &config.settings.rules),
             places: Semaphore::new(room.requests),
             settings: config.settings,
             scheme: listener.scheme(),
@@ -327,13 +329,10 @@ fn refused(unread: Unread) -> Response<Bytes> {
 fn with_keys<K: KeySystem + Clone>(
     store: K,
     runs: mpsc::Sender<Infallible>,
-    rules: &[Rule],
+    settings: &Settings,
     forward: Forward,
 ) -> Result<(Exchange, HasKey), ProxyError> {
-    let mut keys = Idempotency::new(Watched::new(store, runs));
-    for rule in rules {
-        keys = keys.rule(rule.clone()).map_err(|why| ProxyError::Config(why.to_string()))?;
-    }
+    let keys = settings.layer(Watched::new(store, runs)).map_err(ProxyError::Config)?;
     Ok((exchange(keys.layer(forward)), Box::new(move |request| keys.has_key(request))))
 }
 

@@ -12,6 +12,7 @@ use handfast_server::proxy::{KeysAt, Proxy, ProxyConfig, Settings};
 
 /// A proxy without keys before the service at this address.
 fn config(upstream: String, settings: Settings) -> ProxyConfig {
+    let settings = Settings { caller: vec!["authorization".into(), "cookie".into()], ..settings };
     let free: SocketAddr = "127.0.0.1:0".parse().unwrap();
     ProxyConfig {
         upstream,

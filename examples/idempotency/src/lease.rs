@@ -20,7 +20,7 @@ pub const SCHEMA: &str = crate::transaction::SCHEMA;
 pub fn routes(shop: Shop, redis: &str) -> Result<Router, Box<dyn std::error::Error>> {
     // The lease is renewed while the request runs. It ends when the service has died.
     let rule = Rule { key_required: true, lease_ms: Some(3_000), ..Rule::default() };
-    let once = Idempotency::new(Redis::new(redis, "shop")?).rule(rule)?;
+    let once = Idempotency::new(Redis::new(redis, "shop")?).caller(["nobody"])?.rule(rule)?;
     Ok(Router::new().route("/payments", post(pay)).layer(once).with_state(shop))
 }
 

@@ -60,7 +60,7 @@ async fn serve(cli: Cli) -> Result<(), Box<dyn std::error::Error>> {
         Pattern::Unique => unique::routes(shop),
         Pattern::Transaction => {
             sqlx::raw_sql(schema(Dialect::Sqlite)).execute(&shop.books).await?;
-            transaction::routes(shop)
+            transaction::routes(shop)?
         }
         Pattern::Lease => lease::routes(shop, &cli.redis)?,
         Pattern::Events => events::routes(shop),

@@ -20,9 +20,9 @@ pub const SCHEMA: &str = "
     ) STRICT";
 
 /// The service.
-pub fn routes(shop: Shop) -> Router {
-    let once = Idempotency::new(shop.books.clone());
-    Router::new().route("/payments", post(pay)).layer(once).with_state(shop)
+pub fn routes(shop: Shop) -> Result<Router, Box<dyn std::error::Error>> {
+    let once = Idempotency::new(shop.books.clone()).caller(["nobody"])?;
+    Ok(Router::new().route("/payments", post(pay)).layer(once).with_state(shop))
 }
 
 async fn pay(

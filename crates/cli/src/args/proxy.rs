@@ -9,6 +9,11 @@ pub struct Proxy {
     /// The address of the service, such as http://127.0.0.1:8080.
     #[arg(long, value_name = "URL")]
     pub upstream: String,
+    /// A header that identifies the caller and stays the same in a retry, such as x-api-key or
+    /// cookie:session; or `nobody`, for one shared set of keys. May be repeated. Required, unless
+    /// --config names the callers.
+    #[arg(long, value_name = "HEADER", value_delimiter = ',')]
+    pub caller: Vec<String>,
     /// The address to listen on.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8081")]
     pub listen: String,

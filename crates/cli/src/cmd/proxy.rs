@@ -23,6 +23,10 @@ pub async fn run(args: args::Proxy) -> Result<Exit, Failure> {
     args.tls_key_file.iter().for_each(|file| warn_if_open(file));
     let keys = keys(&args)?;
     let settings = args.config.as_deref().map(|file| Settings::read(file, &keys)).transpose();
+    let mut settings = settings.map_err(|why| Failure::new(Exit::Usage, why))?.unwrap_or_default();
+    if !args.caller.is_empty() {
+        settings.caller = args.caller;
+    }
     let config = ProxyConfig {
         listen: shard::address(&args.listen)?,
         admin: shard::address(&args.admin)?,
@@ -34,7 +38,7 @@ pub async fn run(args: args::Proxy) -> Result<Exit, Failure> {
         upstream: args.upstream,
         ca_file: args.upstream_ca_file,
         tls: args.tls_cert_file.zip(args.tls_key_file).map(shard::files),
-        settings: settings.map_err(|why| Failure::new(Exit::Usage, why))?.unwrap_or_default(),
+        settings,
     };
     let stop = super::stop_signal()?;
     let admin = config.admin;

@@ -120,6 +120,7 @@ impl World {
         let node = at_node.then(|| Process::new(directory, "node", &["serve"]));
         let mut proxy = Process::new(directory, "proxy", &["proxy", "--admin", "127.0.0.1:0"]);
         proxy.arg(["--upstream", &service.url]);
+        proxy.arg(["--caller", "authorization"]);
         proxy.arg(["--config", rules.to_str().unwrap()]);
         if let Some(node) = &node {
             proxy.arg(["--server", &node.url]);

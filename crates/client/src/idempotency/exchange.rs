@@ -14,6 +14,7 @@ use tower_service::Service;
 use super::{
     Begun, BodyDigest, KEY, RequestBody, ResponseBody, Store, StoreError,
     answer::{accepted, mark_lost, replayed},
+    caller::Identity,
     fingerprint::{self, Fingerprint, fingerprint, without_fields},
     polling::Polled,
     refusal::Refusal,
@@ -81,11 +82,7 @@ fn take<B>(offer: &Offer<B>) -> Option<Request<RequestBody<B>>> {
 }
 
 impl<S: Store, H> Exchange<S, H> {
-    pub async fn answer<B, R>(
-        self,
-        request: Request<B>,
-        caller: Option<String>,
-    ) -> Answer<R, H::Error>
+    pub async fn answer<B, R>(self, request: Request<B>, identity: Identity) -> Answer<R, H::Error>
     where
         H: Service<Request<RequestBody<B>>, Response = Response<R>> + Send + 'static,
         H::Future: Send,
@@ -95,7 +92,7 @@ impl<S: Store, H> Exchange<S, H> {
     {
         let rule = Arc::clone(&self.rule);
         let refuse = |refusal: Refusal| Ok(whole(refusal.under(&rule.rule)));
-        let Asked { key, begin, is_whole, request } = match read(&rule, request, caller).await {
+        let Asked { key, begin, is_whole, request } = match read(&rule, request, identity).await {
             Ok(asked) => asked,
             Err(refusal) => return refuse(refusal),
         };
@@ -172,7 +169,7 @@ pub async fn call<H: Service<Q>, Q>(service: &mut H, request: Q) -> Result<H::Re
 async fn read<B>(
     checked: &Checked,
     request: Request<B>,
-    caller: Option<String>,
+    identity: Identity,
 ) -> Result<Asked<B>, Refusal>
 where
     B: Body<Data = Bytes, Error: Into<BoxError>>,
@@ -180,8 +177,9 @@ where
     let rule = &checked.rule;
     let (head, body) = request.into_parts();
     let key = key(checked, &head.headers).map_err(Refusal::BadKey)?;
+    let Identity { caller, former_caller, headers } = identity;
     if caller.is_none() && rule.caller_required {
-        return Err(Refusal::NoCaller(rule.caller.join(", ")));
+        return Err(Refusal::NoCaller(headers.to_string()));
     }
     let (Fingerprint { parts, is_whole }, body) = match head.extensions.get::<BodyDigest>() {
         Some(digest) if digest.length() > rule.request_bytes_max as u64 => {
@@ -200,6 +198,7 @@ where
     let begin = BeginKey {
         fingerprint: parts,
         caller,
+        former_caller,
         lease_ms: rule.lease_ms,
         retain_ms: rule.retain_ms,
         wait_ms: Some(rule.wait_ms),

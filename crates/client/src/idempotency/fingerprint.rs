@@ -1,21 +1,17 @@
-//! What a request is, and who sends it, as digests.
+//! What a request is, as digests.
 //!
 //! A digest never says what it was made of. It names its algorithm, so that a later version can use
 //! another one: digests of different algorithms are not compared.
 
 use std::collections::BTreeMap;
 
-use hyper::{
-    HeaderMap, Method,
-    header::{COOKIE, HeaderName},
-    http::request::Parts,
-};
+use hyper::{HeaderMap, Method, header::HeaderName, http::request::Parts};
 use sha2::{Digest as _, Sha256};
 
 use super::{
     digest::{BodyDigest, content_type, text_of},
     json::Json,
-    rule::{Checked, Source},
+    rule::Checked,
 };
 use crate::wire::join::JOIN;
 
@@ -96,52 +92,6 @@ pub enum Body<'b> {
     Known(&'b BodyDigest),
 }
 
-/// Who sends a request, by the headers that the rule names. `None` if there is none of them.
-pub fn caller(rule: &Checked, headers: &HeaderMap) -> Option<String> {
-    let mut digest = Sha256::new();
-    let mut is_known = false;
-    for source in &rule.caller {
-        let (name, mut values): (&str, Vec<&[u8]>) = match source {
-            Source::Cookie(name) => {
-                (name, cookies(headers).filter_map(|cookie| named(cookie, name)).collect())
-            }
-            Source::Header(name) if name == COOKIE => (name.as_str(), cookies(headers).collect()),
-            Source::Header(name) => (
-                name.as_str(),
-                headers.get_all(name).iter().map(|value| value.as_bytes()).collect(),
-            ),
-        };
-        // Browsers promise no order for cookies.
-        values.sort_unstable();
-        for value in values {
-            is_known = true;
-            digest.update([u8::from(matches!(source, Source::Cookie(_)))]);
-            add(&mut digest, name.as_bytes());
-            add(&mut digest, value);
-        }
-    }
-    is_known.then(|| text_of(digest))
-}
-
-/// Who sends a request, by the user's id. A digest of headers begins with the byte 0 or 1, so no
-/// header can give the same.
-pub fn of_user(id: &str) -> String {
-    let mut digest = Sha256::new_with_prefix([2]);
-    add(&mut digest, id.as_bytes());
-    text_of(digest)
-}
-
-fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
-    let all =
-        headers.get_all(COOKIE).iter().flat_map(|value| value.as_bytes().split(|b| *b == b';'));
-    all.map(<[u8]>::trim_ascii).filter(|cookie| !cookie.is_empty())
-}
-
-/// The value of a cookie, if it has this name.
-fn named<'c>(cookie: &'c [u8], name: &str) -> Option<&'c [u8]> {
-    cookie.strip_prefix(name.as_bytes())?.strip_prefix(b"=")
-}
-
 /// The body as JSON, if it says that it is.
 fn json<'b>(headers: &HeaderMap, body: &'b [u8]) -> Option<Json<'b>> {
     let (kind, _) = content_type(headers)?;
@@ -192,7 +142,7 @@ fn of_bytes(headers: &HeaderMap, body: &[u8]) -> String {
 }
 
 /// Adds some bytes and their length, so that it is clear where they end.
-fn add(digest: &mut Sha256, bytes: &[u8]) {
+pub fn add(digest: &mut Sha256, bytes: &[u8]) {
     digest.update((bytes.len() as u64).to_le_bytes());
     digest.update(bytes);
 }

@@ -17,6 +17,7 @@ use tokio::{
 use super::{
     Begun, StoreError,
     fingerprint::differing,
+    former_caller::{Chosen, KeyUse, choose},
     system::{KeySystem, LEASE_MS, Pending, RETAIN_MS},
 };
 use crate::wire::{BeginKey, KeyEnd, KeyReplay, KeyRun, RecoveryPoint, StoredResponse};
@@ -87,6 +88,15 @@ impl Memory {
 }
 
 impl Keys {
+    fn key_use(&self, name: &Name, begin: &BeginKey) -> Option<KeyUse> {
+        let record =
+            self.records.get(name).filter(|record| !record.is_forgotten(Instant::now()))?;
+        Some(KeyUse {
+            is_same_request: differing(&record.fingerprint, &begin.fingerprint).is_empty(),
+            has_effect: record.end != Some(KeyEnd::Retry) || !record.run.points.is_empty(),
+        })
+    }
+
     fn begin(&mut self, name: &Name, begin: &BeginKey) -> Result<Begun<KeyRun>, StoreError> {
         let now = Instant::now();
         let known = self.records.get(name).filter(|record| !record.is_forgotten(now));
@@ -188,7 +198,12 @@ impl Record {
 impl KeySystem for Memory {
     fn begin<'a>(&'a self, key: &'a str, begin: BeginKey) -> Pending<'a, Begun<KeyRun>> {
         Box::pin(async move {
-            let name = (begin.caller.clone().unwrap_or_default(), key.into());
+            let name_of = |caller: Option<String>| (caller.unwrap_or_default(), key.to_owned());
+            let key_use = |caller| ready(Ok(self.0.keys.lock().key_use(&name_of(caller), &begin)));
+            let Chosen::Caller(caller) = choose(&begin, key_use).await? else {
+                return Ok(Begun::Unknown);
+            };
+            let name = name_of(caller);
             let wait = Duration::from_millis(begin.wait_ms.unwrap_or_default());
             let until = Instant::now() + wait.min(WAIT_MAX);
             loop {

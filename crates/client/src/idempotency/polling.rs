@@ -8,6 +8,7 @@ use hyper::{Method, Response};
 use super::{
     Begun, Store, StoreError,
     answer::{accepted, replayed},
+    caller::Identity,
     fingerprint::of_route,
     refusal::Refusal,
     rule::{Checked, IfRunning},
@@ -48,7 +49,7 @@ impl Polled {
         self,
         store: S,
         rule: Arc<Checked>,
-        caller: Option<String>,
+        Identity { caller, former_caller, .. }: Identity,
     ) -> Response<Bytes> {
         let docs = &rule.rule.docs;
         if rule.rule.if_running != IfRunning::Accept {
@@ -57,7 +58,8 @@ impl Polled {
         }
         // Nor those of another route, whose rule may differ.
         let fingerprint = of_route(&self.method, &self.path);
-        let begin = BeginKey { fingerprint, caller, look: true, ..BeginKey::default() };
+        let begin =
+            BeginKey { fingerprint, caller, former_caller, look: true, ..BeginKey::default() };
         let refusal = match store.begin(&self.key, begin).await {
             Ok(Begun::Done(replay)) => return replayed(replay, docs),
             Ok(Begun::Busy) => return accepted(&self.address()),

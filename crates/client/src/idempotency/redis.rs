@@ -1,6 +1,6 @@
 //! Idempotency keys in Redis.
 
-use std::{slice, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, slice, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use sha2::{Digest as _, Sha256};
@@ -9,6 +9,8 @@ use uuid::Uuid;
 
 use super::{
     Begun, StoreError,
+    fingerprint::differing,
+    former_caller::{Chosen, KeyUse, choose},
     system::{KeySystem, LEASE_MS, Pending, RETAIN_MS},
 };
 use crate::{
@@ -20,6 +22,7 @@ use crate::{
 };
 
 const BEGIN: &str = include_str!("redis/begin.lua");
+const READ: &str = include_str!("redis/read.lua");
 const RENEW: &str = include_str!("redis/renew.lua");
 const COMPLETE: &str = include_str!("redis/complete.lua");
 
@@ -79,10 +82,28 @@ impl Redis {
         }
     }
 
+    async fn key_use(&self, name: String, begin: &BeginKey) -> Result<Option<KeyUse>, StoreError> {
+        let fields = self.server.run(READ, &name, &[], ANSWER).await;
+        let fields: BTreeMap<String, String> = fields.map_err(away)?;
+        let Some(state) = fields.get("state") else { return Ok(None) };
+        let parts = fields.iter().filter_map(|(name, digest)| {
+            Some((name.strip_prefix("part ")?.to_owned(), digest.clone()))
+        });
+        Ok(Some(KeyUse {
+            is_same_request: differing(&parts.collect(), &begin.fingerprint).is_empty(),
+            has_effect: state != "retry" || fields.contains_key("steps"),
+        }))
+    }
+
     async fn wait_to_begin(&self, key: &str, begin: BeginKey) -> Result<Begun<KeyRun>, StoreError> {
+        let key_use =
+            |caller: Option<String>| self.key_use(self.name(key, caller.as_deref()), &begin);
+        let Chosen::Caller(caller) = choose(&begin, key_use).await? else {
+            return Ok(Begun::Unknown);
+        };
         let lease_ms = begin.lease_ms.unwrap_or(LEASE_MS);
         let run = KeyRun {
-            scope: self.name(key, begin.caller.as_deref()),
+            scope: self.name(key, caller.as_deref()),
             owner: Uuid::now_v7().to_string(),
             lease_ms,
             ..KeyRun::default()

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use hyper::{Method, header::HeaderName};
 use serde::{Deserialize, Serialize};
 
-use super::{KEY, json::Pointer};
+use super::{KEY, caller::CallerHeaders, json::Pointer};
 use crate::wire::{IfUnknown, header::decoded};
 
 /// The most headers and fields that a rule can name, and the longest name.
@@ -52,7 +52,8 @@ pub struct Rule {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub key_header: String,
     /// The headers that tell who sends a request. Keys of different callers are different keys.
-    /// `cookie:session` stands for the cookie `session`. Default: `authorization` and `cookie`.
+    /// `cookie:session` stands for the cookie `session`, and `nobody` alone gives all requests one
+    /// shared set of keys. Empty (default): the layer's [`caller`](super::Idempotency::caller).
     pub caller: Vec<String>,
     /// Whether requests with none of these headers are refused. By default, they are all taken for
     /// requests of one caller.
@@ -114,7 +115,7 @@ impl Default for Rule {
             route: String::new(),
             key_required: false,
             key_header: String::new(),
-            caller: vec!["authorization".into(), "cookie".into()],
+            caller: Vec::new(),
             caller_required: false,
             headers: Vec::new(),
             fields: Vec::new(),
@@ -159,17 +160,11 @@ fn name(route: &str) -> String {
 pub(super) struct Checked {
     pub rule: Rule,
     pub key_header: HeaderName,
-    pub caller: Vec<Source>,
+    /// `None` if the rule leaves it to the layer.
+    pub caller: Option<CallerHeaders>,
     pub headers: Vec<HeaderName>,
     pub fields: Vec<Pointer>,
     route: Route,
-}
-
-/// What tells who sends a request.
-#[derive(Debug)]
-pub(super) enum Source {
-    Header(HeaderName),
-    Cookie(String),
 }
 
 /// The parsed `route` of a rule.
@@ -196,7 +191,7 @@ impl Checked {
             "" => KEY,
             name => header(name).map_err(|why| bad("key_header", why))?,
         };
-        let caller = all(&rule.caller, source).map_err(|why| bad("caller", why))?;
+        let caller = CallerHeaders::parse(&rule.caller).map_err(|why| bad("caller", why))?;
         let headers = all(&rule.headers, header).map_err(|why| bad("headers", why))?;
         let fields = all(&rule.fields, Pointer::new).map_err(|why| bad("fields", why))?;
         all(&rule.secret_headers, header).map_err(|why| bad("secret_headers", why))?;
@@ -213,10 +208,11 @@ impl Checked {
             let why = format!("with `headers`, {PARTS_MAX} names of {NAME_BYTES_MAX} bytes fit");
             return Err(bad("fields", why));
         }
-        if rule.caller_required && caller.is_empty() {
-            return Err(bad("caller", "it is empty, but a caller is required".into()));
-        }
         Ok(Self { rule, key_header, caller, headers, fields, route })
+    }
+
+    pub fn applies_to_all(&self) -> bool {
+        self.route.method.is_none() && self.route.path.is_none()
     }
 
     pub fn applies(&self, method: &Method, path: &str) -> bool {
@@ -243,23 +239,8 @@ fn all<T>(texts: &[String], parse: fn(&str) -> Result<T, String>) -> Result<Vec<
     texts.iter().map(|text| parse(text)).collect()
 }
 
-fn header(name: &str) -> Result<HeaderName, String> {
+pub(super) fn header(name: &str) -> Result<HeaderName, String> {
     name.parse().map_err(|_| format!("`{name}` is not the name of a header"))
-}
-
-fn source(text: &str) -> Result<Source, String> {
-    match text.split_once(':') {
-        Some((kind, name)) if kind.trim().eq_ignore_ascii_case("cookie") => {
-            // A name that no cookie has would make all callers one.
-            let name = name.trim();
-            let is_odd = |c: char| c.is_whitespace() || c.is_control() || "=;,".contains(c);
-            match name.is_empty() || name.contains(is_odd) {
-                true => Err(format!("`{name}` is not the name of one cookie")),
-                false => Ok(Source::Cookie(name.into())),
-            }
-        }
-        _ => header(text).map(Source::Header),
-    }
 }
 
 impl FromStr for Route {

@@ -24,7 +24,7 @@ mod record;
 ))]
 pub use self::pool::{Database, Run, Tx};
 use self::record::{Request, read, time, write};
-use super::Begun;
+use super::{Begun, refusal::Refusal};
 use crate::{
     barrier::{Error, Ref, Transaction},
     wire::{BeginKey, KeyEnd, KeyReplay, StoredResponse},
@@ -35,7 +35,8 @@ use crate::{
 pub enum Answered {
     /// The work ran, and this is its answer.
     New(StoredResponse),
-    /// The work ran earlier, and this was its answer.
+    /// The work ran earlier, and this was its answer. If it ran for an empty
+    /// [former caller](BeginKey::former_caller), the answer is the error `key_unknown`.
     Replay(KeyReplay),
     /// The key was used for another request: these parts of the fingerprint differ. Answer 422.
     Differs(Vec<String>),
@@ -60,7 +61,12 @@ where
     W: AsyncFnOnce(Ref<'_, T>) -> Result<StoredResponse, E>,
 {
     let request = Request::new(key, begin).map_err(Error::from)?;
-    match request.meet(read(&request.call, tx, time()).await?) {
+    let former = match &request.former_call {
+        Some(call) => read(call, tx, time()).await?,
+        None => None,
+    };
+    match request.meet(read(&request.call, tx, time()).await?, former) {
+        Begun::Unknown => return Ok(Answered::Replay(unknown())),
         Begun::Done(replay) => return Ok(Answered::Replay(replay)),
         Begun::Differs(parts) => return Ok(Answered::Differs(parts)),
         _ => {}
@@ -71,6 +77,17 @@ where
         let _ = tx.take_back().await;
     }
     answered.map(Answered::New)
+}
+
+fn unknown() -> KeyReplay {
+    let problem = Refusal::Unknown.response("");
+    let response = StoredResponse {
+        status: problem.status().as_u16(),
+        headers: [("content-type".into(), "application/problem+json".into())].into(),
+        body: String::from_utf8_lossy(problem.body()).into(),
+        ..StoredResponse::default()
+    };
+    KeyReplay { response, done_at_ms: time(), expires_at_ms: time() }
 }
 
 async fn attempt<T, E, W>(request: &Request, tx: &mut T, work: W) -> Result<StoredResponse, E>

@@ -29,6 +29,10 @@ pub trait Store: Clone + Send + Sync + 'static {
     /// Parts that both fingerprints have are compared. A part that only one of them has counts as
     /// different at a node and in the proxy; the other stores ignore it.
     ///
+    /// If the key is new for its caller but stored under [`BeginKey::former_caller`], the request
+    /// belongs to that key. Anybody may have stored the key of an empty former caller, so there the
+    /// same request is [`Begun::Unknown`], and a different one is new.
+    ///
     /// With [`BeginKey::look`], a store must not begin a run or change the key. It returns
     /// [`Begun::Done`], [`Begun::Busy`], [`Begun::Unknown`] or [`Begun::Absent`].
     ///

@@ -2,7 +2,7 @@
 
 use handfast_client::idempotency::{Idempotency, Memory, Rule};
 
-use super::kit::{in_memory, request, send};
+use super::kit::{Count, in_memory, request, send, service};
 
 const KEY: &str = "idempotency-key: k";
 
@@ -131,7 +131,7 @@ fn a_wrong_rule_says_what_is_wrong() {
         (Rule { caller: texts("cookie:session="), ..Rule::default() }, "caller"),
         (Rule { caller: texts("cookie:a;b"), ..Rule::default() }, "caller"),
         (Rule { caller: texts("cookie:a,b"), ..Rule::default() }, "caller"),
-        (Rule { caller: vec![], caller_required: true, ..Rule::default() }, "caller"),
+        (Rule { caller: vec!["nobody".into(), "cookie".into()], ..Rule::default() }, "caller"),
         (Rule { headers: texts("ä"), ..Rule::default() }, "headers"),
         (Rule { fields: texts("amount"), ..Rule::default() }, "fields"),
         (Rule { secret_headers: texts("x-a "), ..Rule::default() }, "secret_headers"),
@@ -145,7 +145,7 @@ fn a_wrong_rule_says_what_is_wrong() {
 
 #[tokio::test]
 async fn the_first_rule_that_applies_counts() {
-    let layer = Idempotency::new(Memory::new());
+    let layer = Idempotency::new(Memory::new()).caller(["nobody"]).unwrap();
     let rule = |route: &str, docs: &str| Rule {
         route: route.into(),
         docs: docs.into(),
@@ -215,7 +215,7 @@ async fn a_rule_applies_to_each_spelling_of_its_path() {
 
 /// A service whose callers name their user in a header, as a layer that authenticates would.
 fn with_users() -> axum::Router {
-    let count = super::kit::Count::default();
+    let count = Count::default();
     let keys = Idempotency::new(Memory::new())
         .user(|request| Some(request.headers.get("user")?.to_str().ok()?.into()))
         .exempt("POST /login")
@@ -226,13 +226,14 @@ fn with_users() -> axum::Router {
 #[tokio::test]
 async fn only_the_user_tells_callers_apart_if_there_is_one() {
     let app = with_users();
-    let cases: [(&[&str], &str); 6] = [
+    let cases: [(&[&str], &str); 7] = [
         (&["user: ann", "authorization: old"], "1"),
         (&["user: ann", "authorization: renewed", "cookie: theme=dark"], "1"),
         (&["user: bob", "authorization: old"], "2"),
         (&["authorization: ann"], "3"),
         (&["authorization: old"], "4"),
         (&["user: ", "authorization: old"], "4"),
+        (&["authorization: old", "cookie: theme=dark"], "4"),
     ];
     for (headers, response) in cases {
         let answer = send(&app, request("POST /pay", &[headers, &[KEY]].concat(), "")).await;
@@ -251,4 +252,52 @@ async fn an_exempt_route_runs_each_time_and_needs_no_key() {
     for route in ["", "login"] {
         assert_eq!(Idempotency::new(Memory::new()).exempt(route).unwrap_err().field, "route");
     }
+}
+
+#[test]
+fn every_request_needs_a_declared_caller() {
+    let rule = |route: &str, caller: &[&str]| Rule {
+        route: route.into(),
+        caller: caller.iter().map(|&name| name.into()).collect(),
+        ..Rule::default()
+    };
+    let layer = |rules: &[Rule]| {
+        rules.iter().cloned().try_fold(Idempotency::new(Memory::new()), Idempotency::rule).unwrap()
+    };
+    for (rules, lacking) in [
+        (vec![], Some("")),
+        (vec![rule("/pay", &["x-api-key"])], Some("")),
+        (vec![rule("/pay", &[]), rule("", &["nobody"])], Some("/pay")),
+        (vec![rule("/pay", &["x-api-key"]), rule("", &["nobody"])], None),
+    ] {
+        assert_eq!(layer(&rules).check().err().map(|bad| bad.route).as_deref(), lacking);
+        assert_eq!(layer(&rules).user(|_| None).check(), Ok(()));
+        assert_eq!(layer(&rules).caller(["nobody"]).unwrap().check(), Ok(()));
+    }
+    let why = layer(&[]).check().unwrap_err().to_string();
+    assert!(["headers", "nobody", "`user`"].iter().all(|cure| why.contains(cure)), "{why}");
+    let required = Rule { caller_required: true, ..rule("", &["nobody"]) };
+    assert_eq!(layer(&[required]).check().unwrap_err().field, "caller");
+}
+
+#[test]
+#[should_panic(expected = "`caller` is wrong: it is missing")]
+fn a_layer_without_a_caller_does_not_start() {
+    let routes = axum::Router::new().route("/pay", axum::routing::post(async || "paid"));
+    let _app: axum::Router = routes.layer(Idempotency::new(Memory::new()));
+}
+
+#[tokio::test]
+async fn a_request_does_not_run_again_when_its_service_declares_the_caller() {
+    let (store, count) = (Memory::new(), Count::default());
+    let before = service(store.clone(), Rule::default(), count.clone());
+    let rule = Rule { caller: vec!["x-api-key".into()], ..Rule::default() };
+    let after = service(store, rule, count.clone());
+    let signed_in = [KEY, "x-api-key: a", "authorization: a", "cookie: theme=dark"];
+    assert_eq!(send(&before, request("POST /", &signed_in, "")).await.text(), "1");
+    assert!(send(&after, request("POST /", &signed_in, "")).await.is_replay());
+    assert_eq!(send(&before, request("POST /", &[KEY, "x-api-key: b"], "")).await.text(), "2");
+    let of_other = send(&after, request("POST /", &[KEY, "x-api-key: c"], "")).await;
+    assert_eq!((of_other.status, &*of_other.code()), (500, "key_unknown"));
+    assert_eq!(count.get(), 2);
 }

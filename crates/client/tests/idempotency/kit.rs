@@ -96,7 +96,8 @@ where
     F: Future<Output = A> + Send + 'static,
     A: IntoResponse + 'static,
 {
-    let layer = Idempotency::new(store).rule(rule).unwrap();
+    let layer =
+        Idempotency::new(store).caller(["authorization", "cookie"]).unwrap().rule(rule).unwrap();
     Router::new().fallback(move |request: Request| answer(request)).layer(layer)
 }
 

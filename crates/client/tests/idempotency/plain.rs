@@ -27,7 +27,7 @@ async fn any_tower_service_can_have_keys() {
             }
         }
     });
-    let service = Idempotency::new(Memory::new()).layer(service);
+    let service = Idempotency::new(Memory::new()).caller(["nobody"]).unwrap().layer(service);
     let send = async |key: &str, body: &'static str| {
         let request = Request::post("/").header("idempotency-key", key);
         let request = request.body(Full::new(Bytes::from(body))).unwrap();

@@ -1,6 +1,7 @@
 //! Every store, on real servers: the same cases for all of them.
 
 mod cases;
+mod former;
 mod leases;
 
 use handfast_client::{
@@ -18,10 +19,12 @@ macro_rules! suite {
     (cases of $store:expr) => {
         suite!(cases of $store; one_effect, one_run, replay, failed, waits, differing, callers,
                retry, unknown, look, look_elsewhere);
+        suite!(former of $store; former_caller, former_nobody);
     };
     (leases of $store:expr) => {
         suite!(leases of $store; late_run, late_end, renewal, steps, repeated_end, late_look,
                stays_unknown, stays_unknown_after_a_lease);
+        suite!(former of $store; former_steps);
     };
     ($module:ident of $store:expr; $($case:ident),*) => {
         $(#[test]

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use handfast_client::idempotency::{BadRule, Idempotency, Memory, Rule};
+use handfast_client::idempotency::{BadRule, Idempotency, Memory, Rule, Store};
 use handfast_input::Limit;
 use handfast_node::{config::KEYS_RETAIN_MS_MIN, keys::RESPONSE_BYTES_MAX, nearest::nearest};
 use serde::Deserialize;
@@ -15,8 +15,12 @@ const RETENTION_MS_MAX: u64 = 3650 * DAY_MS;
 const WAIT_MS_MAX: u64 = 10 * 60 * 1_000;
 /// The shortest lease that a store of keys takes.
 const LEASE_MS_MIN: u64 = 100;
+const NO_CALLER: &str = "so the keys of different callers cannot be told apart. Name the headers \
+    that identify a caller and stay the same in a retry, as in `--caller x-api-key` or the setting \
+    `caller`; or pass `--caller nobody` for one shared set of keys. To identify callers by their \
+    user id, use an SDK's middleware with its option `user`";
 
-/// Everything that a file can say. All fields have defaults, so no file is needed.
+/// Everything that a file can say. Only the caller has no default.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
@@ -33,6 +37,8 @@ pub struct Settings {
     pub allowed_origins: Vec<Origin>,
     /// How long answers are kept at most, and by default. With `--server`, the node decides.
     pub retention_ms: u64,
+    /// The headers that identify a caller, or `nobody`, for requests whose rule names none.
+    pub caller: Vec<String>,
     /// Which requests need a key, and what makes two of them the same. The first one that applies
     /// counts.
     pub rules: Vec<Rule>,
@@ -59,6 +65,7 @@ impl Default for Settings {
             trusted_proxies: local.into(),
             allowed_origins: Vec::new(),
             retention_ms: DAY_MS,
+            caller: Vec::new(),
             rules: Vec::new(),
         }
     }
@@ -115,9 +122,33 @@ impl Settings {
                 checked.map_err(|why| bad(field, format!("it {why}")))?;
             }
         }
-        let layer = Idempotency::new(Memory::new());
-        let checked = self.rules.iter().cloned().try_fold(layer, Idempotency::rule);
-        checked.map(drop).map_err(|why| why.to_string())
+        self.layer(Memory::new()).map(drop)
+    }
+
+    /// Checks that every request has a caller. A flag may set it after the file was read.
+    pub(super) fn check_callers(&self) -> Result<(), String> {
+        if let Some(name) = self.caller.iter().find(|name| headers::ends_here(name)) {
+            return Err(format!("`caller` is wrong: the header `{name}` ends at the proxy"));
+        }
+        if self.caller.is_empty() {
+            if let Some(rule) = self.rules.iter().find(|rule| rule.caller.is_empty())
+                && !rule.route.is_empty()
+            {
+                return Err(format!("the rule for `{}` has no `caller`, {NO_CALLER}", rule.route));
+            }
+            if !self.rules.iter().any(|rule| rule.route.is_empty() && !rule.caller.is_empty()) {
+                return Err(format!("the proxy has no `caller`, {NO_CALLER}"));
+            }
+        }
+        self.layer(Memory::new())?.check().map_err(|why| why.to_string())
+    }
+
+    /// The layer that follows these settings.
+    pub(super) fn layer<S: Store>(&self, store: S) -> Result<Idempotency<S>, String> {
+        let layer = Idempotency::new(store).caller(&self.caller);
+        let layer = layer.map_err(|bad| format!("`caller` is wrong: {}", bad.why))?;
+        let layer = self.rules.iter().cloned().try_fold(layer, Idempotency::rule);
+        layer.map_err(|why| why.to_string())
     }
 }
 
@@ -168,6 +199,26 @@ mod tests {
         }
         let read = read("[[rules]]\nroute = \"POST /a\"\nkey_required = true").unwrap();
         assert!(read.rules[0].key_required && read.connect_timeout_ms == 5_000);
+    }
+
+    #[test]
+    fn every_request_needs_a_caller() {
+        let check = |text: &str| toml::from_str::<Settings>(text).unwrap().check_callers();
+        let (pay, last) = ("[[rules]]\nroute = '/pay'\n", "[[rules]]\ncaller = ['nobody']\n");
+        let named = format!("{pay}caller = ['x-api-key']\n");
+        for (text, wanted) in [
+            ("", "--caller nobody"),
+            (&named, "the proxy has no `caller`"),
+            (&format!("{pay}{last}"), "the rule for `/pay` has no `caller`"),
+            ("caller = ['te']", "ends at the proxy"),
+            ("caller = ['nobody', 'cookie']", "beside a header"),
+            ("caller = ['nobody']\n[[rules]]\ncaller_required = true", "`caller_required`"),
+        ] {
+            let why = check(text).unwrap_err();
+            assert!(why.contains(wanted), "{why}");
+        }
+        assert_eq!(check(&format!("{named}{last}")), Ok(()));
+        assert_eq!(check(&format!("caller = ['cookie:session']\n{pay}")), Ok(()));
     }
 
     #[test]

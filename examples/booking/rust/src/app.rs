@@ -37,8 +37,10 @@ struct BookingRequest {
 }
 
 pub fn routes(hf: Handfast, pool: PgPool, saga: Saga<Booking>) -> Result<Router, Error> {
+    // This office has no login.
+    let idempotency = Idempotency::new(Node::new(hf.clone(), "booking")).caller(["nobody"])?;
     // `book` is safe to run again, so it may run after a failure, and while the node is down.
-    let idempotency = Idempotency::new(Node::new(hf.clone(), "booking")).rule(Rule {
+    let idempotency = idempotency.rule(Rule {
         route: "POST /bookings".into(),
         key_required: true,
         if_unknown: IfUnknown::Run,

@@ -37,7 +37,7 @@ async fn node_shard_and_proxy_take_a_new_certificate_but_none_with_a_wrong_key()
     let [cert, key] = ["cert", "key"].map(|file| said(at.join("current").join(file).display()));
     let set = [format!("tls.cert_file={cert}"), format!("tls.key_file={key}")];
     let (files, upstream) = (["--tls-cert-file", &cert, "--tls-key-file", &key], echo().await);
-    let proxy = ["proxy", "--upstream", &upstream, "--admin", "127.0.0.1:0"];
+    let proxy = ["proxy", "--caller", "nobody", "--upstream", &upstream, "--admin", "127.0.0.1:0"];
     let mut servers = [
         Process::new(at, "node", &["serve", "--set", &set[0], "--set", &set[1]]),
         Process::new(at, "shard", &[&["shard"], &files[..]].concat()),

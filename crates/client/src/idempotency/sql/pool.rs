@@ -152,32 +152,24 @@ impl<DB: Database> Store for Pool<DB> {
         let request = Request::new(key, begin);
         let request = request.map_err(|bad| StoreError::Refused(bad.to_string()))?;
         let started = Instant::now();
-        // Each pool has options of its own.
-        let pool = Arc::as_ptr(&self.connect_options()).addr();
-        let entered = timeout(wait, enter((pool, request.call.branch().into()))).await;
-        let Ok(mut pass) = entered else { return Ok(Begun::Busy) };
-        loop {
-            let tx = self.begin_with(DB::BEGIN).await.map_err(away)?;
-            // If the wait ends first, the claim goes on, and keeps its pass: there is never more
-            // than one connection that waits for the same row.
-            let claims = tokio::spawn(claim(request.clone(), Work { tx, pass }));
-            let rest = wait.saturating_sub(started.elapsed()).max(CLAIM);
-            let Ok(claimed) = timeout(rest, claims).await else { return Ok(Begun::Busy) };
-            let (found, work) = claimed.map_err(away)?;
-            match found {
-                // Only the row's lock shows whether a request runs. The claim is rolled back.
-                Ok(None) if look => {
-                    let Work { tx, pass: _pass } = work;
-                    return tx.rollback().await.map(|()| Begun::Absent).map_err(away);
-                }
-                Ok(found) => {
-                    return Ok(request.meet(found).map(|()| Run::new(request, self, work)));
-                }
-                Err(error) if !is_contention::<DB>(&error) => return Err(away(error)),
-                Err(_) if started.elapsed() > wait => return Ok(Begun::Busy),
-                Err(_) => pass = work.pass,
-            }
-            sleep(PAUSE).await;
+        let entered = timeout(wait, enter_row(self, &request.call)).await;
+        let Ok(pass) = entered else { return Ok(Begun::Busy) };
+        let mut former = None;
+        if let Some(call) = &request.former_call {
+            // Other callers may share this row, but they only read it.
+            let entered = timeout(wait.max(CLAIM), enter_row(self, call)).await;
+            let Ok(pass) = entered else { return Ok(Begun::Busy) };
+            let locked = lock_row(self, call, pass, started, wait).await?;
+            let Some((found, work)) = locked else { return Ok(Begun::Busy) };
+            work.roll_back().await?;
+            former = found;
+        }
+        let locked = lock_row(self, &request.call, pass, started, wait).await?;
+        let Some((own, work)) = locked else { return Ok(Begun::Busy) };
+        match request.meet(own, former) {
+            // Only the row's lock shows whether a request runs.
+            Begun::Running(()) if look => work.roll_back().await.map(|()| Begun::Absent),
+            begun => Ok(begun.map(|()| Run::new(request, self, work))),
         }
     }
 
@@ -231,12 +223,51 @@ impl<DB: Database> Run<DB> {
     }
 }
 
+impl<DB: Database> Work<DB> {
+    async fn roll_back(self) -> Result<(), StoreError> {
+        let Self { tx, pass: _pass } = self;
+        tx.rollback().await.map_err(away)
+    }
+}
+
+/// Waits until no other request of this process uses the row.
+fn enter_row<DB: Database>(pool: &Pool<DB>, call: &Call) -> impl Future<Output = Pass> + use<DB> {
+    // Each pool has options of its own.
+    enter((Arc::as_ptr(&pool.connect_options()).addr(), call.branch().into()))
+}
+
+/// Locks and reads a row in a new transaction. `None` if another one has it for the whole wait.
+async fn lock_row<DB: Database>(
+    pool: &Pool<DB>,
+    call: &Call,
+    mut pass: Pass,
+    started: Instant,
+    wait: Duration,
+) -> Result<Option<(Option<Record>, Work<DB>)>, StoreError> {
+    loop {
+        let tx = pool.begin_with(DB::BEGIN).await.map_err(away)?;
+        // If the wait ends first, the claim goes on, and keeps its pass: there is never more than
+        // one connection that waits for the same row.
+        let claims = tokio::spawn(claim(call.clone(), Work { tx, pass }));
+        let rest = wait.saturating_sub(started.elapsed()).max(CLAIM);
+        let Ok(claimed) = timeout(rest, claims).await else { return Ok(None) };
+        let (found, work) = claimed.map_err(away)?;
+        match found {
+            Ok(found) => return Ok(Some((found, work))),
+            Err(error) if !is_contention::<DB>(&error) => return Err(away(error)),
+            Err(_) if started.elapsed() > wait => return Ok(None),
+            Err(_) => pass = work.pass,
+        }
+        sleep(PAUSE).await;
+    }
+}
+
 /// Reads the row of a request, also if nobody waits for it any more.
 async fn claim<DB: Database>(
-    request: Request,
+    call: Call,
     mut work: Work<DB>,
 ) -> (Result<Option<Record>, Error>, Work<DB>) {
-    let found = DB::read(&request.call, &mut work.tx, time()).await;
+    let found = DB::read(&call, &mut work.tx, time()).await;
     (found, work)
 }
 

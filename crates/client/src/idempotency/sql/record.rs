@@ -9,7 +9,7 @@ use crate::{
     barrier::{
         BadCall, Call, Claim, Error, Row, Settled, Transaction, Verdict, claim, now_ms, record,
     },
-    idempotency::{Begun, fingerprint::differing},
+    idempotency::{Begun, fingerprint::differing, former_caller},
     wire::{BeginKey, KeyEnd, KeyReplay, StoredResponse},
 };
 
@@ -23,6 +23,10 @@ const BODY_MAX: usize = 2 * 1024 * 1024;
 #[derive(Clone)]
 pub struct Request {
     pub call: Call,
+    /// The same key of the former caller.
+    pub former_call: Option<Call>,
+    /// Whether anybody may have stored that key, because the former caller is nobody.
+    is_former_shared: bool,
     fingerprint: BTreeMap<String, String>,
     retain_ms: u64,
 }
@@ -38,20 +42,32 @@ pub struct Record {
 impl Request {
     /// The branch is a hash of caller and key, so different callers never get the same row.
     pub fn new(key: &str, begin: BeginKey) -> Result<Self, BadCall> {
-        let whole = serde_json::to_vec(&(&begin.caller, key)).expect("texts are JSON");
-        let digest = Sha256::digest(whole).iter().map(|byte| format!("{byte:02x}")).collect();
-        let retain_ms = begin.retain_ms.unwrap_or(RETAIN_MS);
-        let call = Call::of_request(key, digest)?;
-        Ok(Self { call, fingerprint: begin.fingerprint, retain_ms })
+        let call_of = |caller: Option<&str>| {
+            let whole = serde_json::to_vec(&(caller, key)).expect("texts are JSON");
+            let digest = Sha256::digest(whole).iter().map(|byte| format!("{byte:02x}")).collect();
+            Call::of_request(key, digest)
+        };
+        let former = former_caller::of(&begin);
+        Ok(Self {
+            call: call_of(begin.caller.as_deref())?,
+            is_former_shared: former == Some(None),
+            former_call: former.map(|caller| call_of(caller.as_deref())).transpose()?,
+            retain_ms: begin.retain_ms.unwrap_or(RETAIN_MS),
+            fingerprint: begin.fingerprint,
+        })
     }
 
-    /// What becomes of the request, by what was found in its row.
-    pub fn meet(&self, found: Option<Record>) -> Begun<()> {
-        let Some(record) = found else { return Begun::Running(()) };
+    /// What becomes of the request, by the records in its own row and in its former caller's.
+    pub fn meet(&self, own: Option<Record>, former: Option<Record>) -> Begun<()> {
+        let is_shared = own.is_none() && self.is_former_shared;
+        let Some(record) = own.or(former) else { return Begun::Running(()) };
         let differing = differing(&record.fingerprint, &self.fingerprint);
-        match differing.is_empty() {
-            true => Begun::Done(record.replay),
-            false => Begun::Differs(differing),
+        match (differing.is_empty(), is_shared) {
+            (true, false) => Begun::Done(record.replay),
+            (false, false) => Begun::Differs(differing),
+            // The response may be another customer's.
+            (true, true) => Begun::Unknown,
+            (false, true) => Begun::Running(()),
         }
     }
 

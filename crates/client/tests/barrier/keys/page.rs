@@ -51,7 +51,8 @@ impl IntoResponse for Failure {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let pool = PgPool::connect(&std::env::var("SERVICE_DATABASE")?).await?;
-    let routes = Router::new().route("/payments", post(pay)).layer(Idempotency::new(pool));
+    let keys = Idempotency::new(pool).caller(["x-api-key"])?;
+    let routes = Router::new().route("/payments", post(pay)).layer(keys);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:8001").await?;
     axum::serve(listener, routes).await?;
     Ok(())

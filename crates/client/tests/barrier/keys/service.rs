@@ -39,7 +39,9 @@ where
             work.await.map(|()| number.to_string()).map_err(failed)
         }
     };
-    Router::new().route("/payments", post(handler)).layer(Idempotency::new(pool))
+    Router::new()
+        .route("/payments", post(handler))
+        .layer(Idempotency::new(pool).caller(["authorization"]).unwrap())
 }
 
 async fn paying<DB: Local>(mut tx: Tx<DB>, _: usize) -> sqlx::Result<()> {

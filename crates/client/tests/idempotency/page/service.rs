@@ -21,7 +21,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let store = Redis::new("redis://127.0.0.1:6379", "payments")?;
     let rule = Rule { route: "POST /payments".into(), key_required: true, ..Rule::default() };
     let routes = Router::new().route("/payments", post(pay));
-    let app = routes.layer(Idempotency::new(store).rule(rule)?);
+    let app = routes.layer(Idempotency::new(store).caller(["x-api-key"])?.rule(rule)?);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:8001").await?;
     axum::serve(listener, app).await?;
     Ok(())
