@@ -147,10 +147,18 @@ pub enum Error {
     /// The work's answer is longer than [`ANSWER_BYTES_MAX`].
     #[error("the answer has {0} bytes, more than {ANSWER_BYTES_MAX}")]
     AnswerTooLong(usize),
-    /// The row was there when the work began, and is missing now: the work ended the transaction,
-    /// or the database did so while the work ran.
+    /// The row's claim is gone: the work rolled the transaction back, or the database did so while
+    /// the work ran.
     #[error("the transaction ended while the work ran")]
     Ended,
+    /// The work has refused after a failed statement. PostgreSQL does not tell afterwards why a
+    /// statement has failed, and this one may have met a conflict, which a retry overcomes.
+    #[error(
+        "the work has refused after a failed statement, which may have met a serialization failure \
+         or a deadlock: return such errors, and run a statement whose error you handle in a \
+         savepoint"
+    )]
+    PossibleConflict,
     /// The work of an earlier call has committed by itself, and has not finished. Another call
     /// would repeat that part, and an undo would leave it.
     #[error(
@@ -245,6 +253,7 @@ where
     E: From<Error>,
     W: AsyncFnOnce(Ref<'_, T>) -> Result<Verdict, E>,
 {
+    let call = &call.claiming_now();
     let row = match claim(call, tx).await? {
         Claim::Work(row) => row,
         Claim::Settled(settled) => return Ok(settled),
@@ -282,8 +291,7 @@ pub(crate) enum Claim {
 
 /// Locks the row of a call, and decides whether its work runs.
 pub(crate) async fn claim<T: Transaction>(call: &Call, tx: &mut T) -> Result<Claim, Error> {
-    // The row ages only from the end of the run's waits, because an undo may need it then.
-    let mut row = tx.claim(call, now_ms().saturating_add(call.keep_ms)).await?;
+    let mut row = tx.claim(call, call.seen_ms()).await?;
     if row.ended.is_none() && row.ended_answer.as_deref() == Some(UNFINISHED) {
         let (gid, branch) = (call.gid().into(), call.branch().into());
         return Err(Error::PartlyCommitted { gid, branch });

@@ -17,7 +17,7 @@ macro_rules! suite {
         $(mod $driver {
             use super::*;
             suite!(cases of $bed: every_order, failed_work, refused_work, long_answers,
-                   old_snapshots, lost_claims, pruning, names);
+                   old_snapshots, lost_claims, rolled_back_undos, pruning, names);
             suite!(messages of $bed: mark_and_ask, ask_while_marked, mark_while_asked,
                    many_of_both);
             suite!(races of $bed: every_pair, many_duplicates, opposite_orders, crashes,

@@ -46,7 +46,11 @@ impl IntoResponse for Settled {
 impl IntoResponse for Accepted {
     fn into_response(self) -> Response {
         match self {
-            Self::Later => response(202, "application/json", Vec::new()),
+            Self::Later => {
+                // Without it, the node cannot tell that a repeated call does no harm.
+                ([("handfast-answer", "done")], response(202, "application/json", Vec::new()))
+                    .into_response()
+            }
             Self::Settled(settled) => settled.into_response(),
         }
     }

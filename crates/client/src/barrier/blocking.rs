@@ -14,7 +14,8 @@ use std::{
 use rusqlite::params;
 
 use super::{
-    Accepted, Call, Connection, Error, PRUNE_MAX, Row, Settled, Transaction, Verdict, sql::SQLITE,
+    Accepted, Call, Connection, Error, PRUNE_MAX, Row, Settled, Transaction, Verdict,
+    sql::{SQLITE, SQLITE_WRITE},
 };
 
 /// [`barrier::run`](super::run) as a blocking function.
@@ -99,9 +100,17 @@ impl Transaction for rusqlite::Transaction<'_> {
     }
 
     async fn write(&mut self, call: &Call, row: &Row) -> Result<(), Error> {
-        let mut write = self.prepare_cached(SQLITE.write).map_err(failed)?;
+        let mut write = self.prepare_cached(&SQLITE_WRITE).map_err(failed)?;
         let Row { begun, begun_answer, ended, ended_answer } = row;
-        let params = params![begun, begun_answer, ended, ended_answer, call.gid(), call.branch()];
+        let params = params![
+            begun,
+            begun_answer,
+            ended,
+            ended_answer,
+            call.gid(),
+            call.branch(),
+            call.claim_ms
+        ];
         if write.exists(params).map_err(failed)? { Ok(()) } else { Err(Error::Ended) }
     }
 

@@ -35,6 +35,9 @@ pub struct Call {
     /// How long the run may wait before the branch gets its next call.
     #[serde(default)]
     pub(super) keep_ms: i64,
+    /// The `seen_ms` with which this attempt claims its row. A rollback takes it back.
+    #[serde(skip)]
+    pub(super) claim_ms: Option<i64>,
 }
 
 /// The kind of a call.
@@ -65,7 +68,7 @@ impl Call {
         let branch = kind.concerns(branch);
         let key = format!("{gid}/{branch}/{}", kind.name());
         let (gid, branch) = (name(TRANSACTION, gid)?, name(BRANCH, branch)?);
-        Ok(Self { gid, branch, kind, attempt: 1, key, keep_ms: 0 })
+        Ok(Self { gid, branch, kind, attempt: 1, key, keep_ms: 0, claim_ms: None })
     }
 
     /// A call that stands for a request with an idempotency key. No call of Handfast has a `/` in
@@ -74,7 +77,15 @@ impl Call {
     pub(crate) fn of_request(key: &str, digest: String) -> Result<Self, BadCall> {
         let key = fitting(Some(key.into()))?;
         let gid = format!("/{key}").chars().take(NAME_BYTES_MAX).collect();
-        Ok(Self { gid, branch: digest, kind: CallKind::Do, attempt: 1, key, keep_ms: 0 })
+        Ok(Self {
+            gid,
+            branch: digest,
+            kind: CallKind::Do,
+            attempt: 1,
+            key,
+            keep_ms: 0,
+            claim_ms: None,
+        })
     }
 
     /// The same call, whose row is kept longer by the value of the header `Handfast-Keep-Ms`.
@@ -96,12 +107,22 @@ impl Call {
         let must = "a number from 1 to 4294967295";
         let attempt = attempt.ok_or(BadCall::Invalid { name: ATTEMPT, must })?;
         let key = idempotency_key(headers)?;
-        Ok(Self { gid, branch, kind, attempt, key, keep_ms: keep_ms(headers)? })
+        Ok(Self { gid, branch, kind, attempt, key, keep_ms: keep_ms(headers)?, claim_ms: None })
     }
 
     /// The gid of the transaction.
     pub fn gid(&self) -> &str {
         &self.gid
+    }
+
+    /// The same call, whose row is written only if the claim has not been rolled back.
+    pub(crate) fn claiming_now(&self) -> Self {
+        Self { claim_ms: Some(self.seen_ms()), ..self.clone() }
+    }
+
+    /// The row ages only from the end of the run's waits, because an undo may need it then.
+    pub(super) fn seen_ms(&self) -> i64 {
+        self.claim_ms.unwrap_or_else(|| super::now_ms().saturating_add(self.keep_ms))
     }
 
     /// The branch.

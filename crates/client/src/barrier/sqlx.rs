@@ -13,7 +13,7 @@ use super::{Error, Row};
 /// implementation would have more trait bounds than code.
 #[cfg(any(feature = "barrier-sqlx-mysql", feature = "barrier-sqlx-sqlite"))]
 macro_rules! transaction {
-    ($database:ty, $connection:ty, $claim:ident, $sql:ident) => {
+    ($database:ty, $connection:ty, $claim:ident, $sql:ident, $write:ident) => {
         impl crate::barrier::Connection for $connection {
             type Ref<'t> = &'t mut Self;
         }
@@ -30,9 +30,10 @@ macro_rules! transaction {
             }
 
             async fn write(&mut self, call: &Call, row: &Row) -> Result<(), Error> {
-                let write = sqlx::query($sql.write).bind(&row.begun).bind(&row.begun_answer);
+                let write = sqlx::query(crate::barrier::sql::$write.as_str());
+                let write = write.bind(&row.begun).bind(&row.begun_answer);
                 let write = write.bind(&row.ended).bind(&row.ended_answer);
-                let write = write.bind(call.gid()).bind(call.branch());
+                let write = write.bind(call.gid()).bind(call.branch()).bind(call.claim_ms);
                 let written = write.execute(&mut **self).await.map_err(failed)?;
                 if written.rows_affected() == 1 { Ok(()) } else { Err(Error::Ended) }
             }

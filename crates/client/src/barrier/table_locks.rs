@@ -11,6 +11,13 @@ use crate::session::table_locks::{IS_TABLE_LOCK, refuse_late_lock};
 
 /// The SQLSTATE with which [`CHECK`] fails.
 pub(super) const CONFLICT: &str = "40001";
+/// The SQLSTATE of any statement after a failed one.
+pub(super) const AFTER_FAILURE: &str = "25P02";
+/// Whether a statement of this transaction can have failed by a conflict. A serialization failure
+/// needs a level above read committed, and a deadlock is found only after `deadlock_timeout`.
+pub(super) const MAY_HAVE_CONFLICTED: &str = "SELECT \
+    current_setting('transaction_isolation') IN ('repeatable read', 'serializable') \
+    OR clock_timestamp() - now() >= current_setting('deadlock_timeout')::interval";
 /// Lists the tables that were locked before the work. It is empty unless the work is watched.
 const EARLY: &str = "coalesce(current_setting('handfast.early_locks', true), '')";
 
@@ -29,7 +36,7 @@ pub(super) static WATCH: LazyLock<String> = LazyLock::new(|| {
 
 /// Writes the row. Its second column says whether [`CHECK`] must follow.
 pub(super) static WRITE: LazyLock<String> =
-    LazyLock::new(|| format!("{}, {EARLY} <> ''", POSTGRES.write));
+    LazyLock::new(|| format!("{}, {EARLY} <> ''", POSTGRES.write_if_claimed("$7")));
 
 pub(super) static CHECK: LazyLock<String> = LazyLock::new(|| {
     let is_late = format!("{EARLY} <> '' AND strpos({EARLY}, concat(' ', relation, ' ')) = 0");

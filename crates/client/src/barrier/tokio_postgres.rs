@@ -2,13 +2,17 @@
 
 use tokio_postgres::{
     SimpleQueryMessage,
+    error::SqlState,
     types::{ToSql, Type},
 };
 
 use super::{
     Call, Connection, Error, PRUNE_MAX, Row, Transaction,
     sql::POSTGRES,
-    table_locks::{CHECK, CHECK_AND_TAKE_BACK, CONFLICT, MARK, WATCH, WRITE},
+    table_locks::{
+        AFTER_FAILURE, CHECK, CHECK_AND_TAKE_BACK, CONFLICT, MARK, MAY_HAVE_CONFLICTED, WATCH,
+        WRITE,
+    },
 };
 use crate::session::table_locks::has_one_snapshot;
 
@@ -36,13 +40,14 @@ impl Transaction for tokio_postgres::Transaction<'_> {
     }
 
     async fn write(&mut self, call: &Call, row: &Row) -> Result<(), Error> {
-        let params: [(&(dyn ToSql + Sync), Type); 6] = [
+        let params: [(&(dyn ToSql + Sync), Type); 7] = [
             (&row.begun, Type::TEXT),
             (&row.begun_answer, Type::BYTEA),
             (&row.ended, Type::TEXT),
             (&row.ended_answer, Type::BYTEA),
             (&call.gid(), Type::TEXT),
             (&call.branch(), Type::TEXT),
+            (&call.claim_ms, Type::INT8),
         ];
         let written = self.query_typed(WRITE.as_str(), &params).await.map_err(failed)?;
         let is_watched = match written.as_slice() {
@@ -73,8 +78,14 @@ impl Transaction for tokio_postgres::Transaction<'_> {
             return Ok(());
         };
         self.batch_execute(POSTGRES.take_back).await.map_err(failed)?;
-        let is_late = error.code().is_some_and(|state| state.code() == CONFLICT);
-        if is_late { Err(failed(error)) } else { Ok(()) }
+        match error.code().map(SqlState::code) {
+            Some(CONFLICT) => Err(failed(error)),
+            Some(AFTER_FAILURE) => {
+                let row = self.query_typed_one(MAY_HAVE_CONFLICTED, &[]).await.map_err(failed)?;
+                if row.try_get(0).map_err(failed)? { Err(Error::PossibleConflict) } else { Ok(()) }
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn prune(&mut self, before_ms: i64) -> Result<u64, Error> {

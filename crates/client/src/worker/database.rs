@@ -227,6 +227,7 @@ async fn behind_barrier<T: barrier::Transaction>(
     let kind = if attempt.is_undo() { CallKind::Undo } else { CallKind::Do };
     let keep_ms = attempt.call.headers.get("handfast-keep-ms").map(String::as_str);
     let call = Call::new(&attempt.call.gid, &attempt.call.branch, kind)?.kept_longer(keep_ms)?;
+    let call = call.claiming_now();
     let row = match barrier::claim(&call, tx).await? {
         Claim::Work(row) => row,
         Claim::Settled(settled) => return Ok(settled),

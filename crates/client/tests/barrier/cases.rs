@@ -135,6 +135,19 @@ pub fn lost_claims(bed: &Bed) {
     assert_eq!(settle(bed, "lost", "do"), "done");
 }
 
+/// The row of an undo outlasts a rollback, such as that of a deadlock in MySQL.
+pub fn rolled_back_undos(bed: &Bed) {
+    assert_eq!(settle(bed, "rolled", "do"), "done");
+    bed.sql("UPDATE handfast_barrier SET seen_ms = seen_ms - 1");
+    let (Work { sql, verdict }, session) = (work("undo"), bed.open());
+    let work = Work { sql: format!("{sql}; ROLLBACK; BEGIN"), verdict };
+    let lost = session.run(&call("rolled", "undo"), work);
+    assert!(lost.unwrap_err().to_string().contains("ended while the work ran"));
+    session.roll_back();
+    assert_eq!(settle(bed, "rolled", "undo"), "done");
+    assert_eq!(bed.balance(), 0);
+}
+
 pub fn pruning(bed: &Bed) {
     let day = Duration::from_secs(24 * 60 * 60);
     for gid in ["old", "used", "young"] {

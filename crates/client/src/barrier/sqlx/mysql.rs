@@ -8,7 +8,7 @@ use crate::barrier::{
     sql::{MYSQL, MYSQL_READ},
 };
 
-transaction!(MySql, MySqlConnection, claim, MYSQL);
+transaction!(MySql, MySqlConnection, claim, MYSQL, MYSQL_WRITE);
 
 async fn claim(on: &mut MySqlConnection, call: &Call, now_ms: i64) -> Result<Row, Error> {
     let claim = query(MYSQL.claim).bind(call.gid()).bind(call.branch());

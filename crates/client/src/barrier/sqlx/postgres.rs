@@ -7,7 +7,10 @@ use crate::{
     barrier::{
         Call, Connection, Error, PRUNE_MAX, Row, Transaction,
         sql::POSTGRES,
-        table_locks::{CHECK, CHECK_AND_TAKE_BACK, CONFLICT, MARK, WATCH, WRITE},
+        table_locks::{
+            AFTER_FAILURE, CHECK, CHECK_AND_TAKE_BACK, CONFLICT, MARK, MAY_HAVE_CONFLICTED, WATCH,
+            WRITE,
+        },
     },
     session::table_locks::has_one_snapshot,
 };
@@ -53,7 +56,7 @@ async fn claim(on: &mut PgConnection, call: &Call, now_ms: i64) -> Result<Row, E
 async fn write(on: &mut PgConnection, call: &Call, row: &Row) -> Result<(), Error> {
     let write = query(WRITE.as_str()).bind(&row.begun).bind(&row.begun_answer);
     let write = write.bind(&row.ended).bind(&row.ended_answer);
-    let write = write.bind(call.gid()).bind(call.branch());
+    let write = write.bind(call.gid()).bind(call.branch()).bind(call.claim_ms);
     let written = write.fetch_optional(&mut *on).await.map_err(failed)?;
     let is_watched = written.ok_or(Error::Ended)?.try_get::<bool, _>(1).map_err(failed)?;
     if is_watched {
@@ -76,8 +79,15 @@ async fn take_back(on: &mut PgConnection) -> Result<(), Error> {
     let Err(error) = send(on, CHECK_AND_TAKE_BACK.as_str()).await else { return Ok(()) };
     send(on, POSTGRES.take_back).await.map_err(failed)?;
     let state = error.as_database_error().and_then(|error| error.code());
-    let is_late = state.is_some_and(|state| state == CONFLICT);
-    if is_late { Err(failed(error)) } else { Ok(()) }
+    match state.as_deref() {
+        Some(CONFLICT) => Err(failed(error)),
+        Some(AFTER_FAILURE) => {
+            let row =
+                Executor::fetch_one(on, raw_sql(MAY_HAVE_CONFLICTED)).await.map_err(failed)?;
+            if row.try_get(0).map_err(failed)? { Err(Error::PossibleConflict) } else { Ok(()) }
+        }
+        _ => Ok(()),
+    }
 }
 
 async fn send(on: &mut PgConnection, sql: &'static str) -> Result<(), sqlx::Error> {
