@@ -67,7 +67,8 @@ const CLUSTER_PATIENCE: Duration = Duration::from_secs(10);
 /// file may be a pipe, which can be read only once.
 fn client(node: &Node) -> Result<Handfast, Failure> {
     let timeout = if node.server.contains(',') { CLUSTER_PATIENCE } else { PATIENCE };
-    let mut builder = Handfast::builder(&node.server).timeout(timeout);
+    // A file with a transaction is written as the API takes it, with templates in plain strings.
+    let mut builder = Handfast::builder(&node.server).timeout(timeout).literal_strings(false);
     let in_file = node.token_file.as_deref().map(token).transpose()?;
     if let Some(token) = in_file.or_else(|| std::env::var("HANDFAST_TOKEN").ok()) {
         builder = builder.token(token);

@@ -8,12 +8,11 @@ use hyper::{Method, Request, Response, body::Body};
 use crate::{
     Builder, Error, Outcome, Transaction, Unknown,
     connection::{
-        backoff::Backoff,
         http::{Call, Carrier, Fault, ServiceError},
         link::{Link, escape, json, query},
     },
     lock::{Locks, Node},
-    transactions::{retries::TRIES_MAX, strings::has_template},
+    transactions::strings::has_template,
     wire::{
         self, BeginTransaction, DetailedPage, Extended, Finding, Labels, ListFilter, Resource,
         Selection, TransactionDetails, TransactionFilter, TransactionList, TransactionPage,
@@ -74,8 +73,8 @@ impl Handfast {
         self.link.probe("/readyz").await
     }
 
-    /// Starts a client with more settings than [`connect`](Self::connect), such as its edition,
-    /// token and timeout.
+    /// Starts a client with more settings than [`connect`](Self::connect), such as its token
+    /// and timeout.
     pub fn builder(url: &str) -> Builder {
         Builder::new(url)
     }
@@ -179,54 +178,6 @@ impl Handfast {
         gid: &str,
     ) -> Result<Extended<wire::Transaction, TransactionDetails>, Error> {
         self.link.read_extended(path_of(gid)).await
-    }
-
-    /// The outcome of a transaction; after a [restart](Self::restart), that of its newest try.
-    ///
-    /// # Errors
-    /// As [`get`](Self::get).
-    pub async fn outcome(&self, gid: &str) -> Result<Outcome, Error> {
-        self.newest_outcome(gid, &mut gid.to_owned()).await
-    }
-
-    /// Follows the restarts of `gid`. `newest` is the newest try that is known.
-    async fn newest_outcome(&self, gid: &str, newest: &mut String) -> Result<Outcome, Error> {
-        for _ in 0..TRIES_MAX {
-            let view = match self.view(newest).await {
-                // The try may not have begun yet, or may have committed and be forgotten.
-                Err(Error::NotFound(_)) if newest.as_str() != gid => break,
-                read => read?,
-            };
-            let next = view.restarted_as.clone();
-            let outcome = Outcome::of(view.into(), self.ask_at(newest));
-            let Some(next) = next.filter(|_| outcome.is_aborted()) else { return Ok(outcome) };
-            *newest = next;
-        }
-        let why = format!("it was restarted as {newest}, which the node does not show");
-        Ok(Outcome::Unknown(self.unknown(gid, why)))
-    }
-
-    /// Polls for the outcome until it is known, the run is [paused](Unknown::paused_step), or
-    /// `timeout` is over. Continues if the node is busy or does not answer.
-    ///
-    /// # Errors
-    /// As [`get`](Self::get). If the node is busy or does not answer until the end, the result is
-    /// [`Outcome::Unknown`] and not an error.
-    pub async fn wait(&self, gid: &str, timeout: Duration) -> Result<Outcome, Error> {
-        let mut backoff = Backoff::polling().within(timeout);
-        let mut newest = gid.to_owned();
-        loop {
-            let seen = match self.newest_outcome(gid, &mut newest).await {
-                Ok(Outcome::Unknown(unknown)) if unknown.paused_step().is_none() => unknown,
-                Err(e @ (Error::Unreachable { .. } | Error::NoAnswer { .. } | Error::Busy(_))) => {
-                    self.unknown(gid, e.to_string())
-                }
-                known => return known,
-            };
-            if !backoff.wait().await {
-                return Ok(Outcome::Unknown(seen));
-            }
-        }
     }
 
     /// One page of transactions, the newest first.
@@ -394,7 +345,7 @@ impl Handfast {
         Unknown { gid: gid.into(), ask_at: self.ask_at(gid), why, transaction: None }
     }
 
-    fn ask_at(&self, gid: &str) -> String {
+    pub(crate) fn ask_at(&self, gid: &str) -> String {
         let addresses = &self.link.transport.addresses;
         format!("{}/v1/transactions/{}", addresses.base(addresses.current()), escape(gid))
     }

@@ -6,7 +6,7 @@
 //! use handfast_client::{Handfast, Outcome, params};
 //!
 //! # async fn transfer() -> Result<(), handfast_client::Error> {
-//! let hf = Handfast::builder("http://127.0.0.1:7400").edition(2027).build()?;
+//! let hf = Handfast::builder("http://127.0.0.1:7400").build()?;
 //! let outcome = hf
 //!     .transaction("order-42")
 //!     .sql("debit", "checking", "UPDATE account SET balance = balance - $1 WHERE id = $2",
@@ -99,7 +99,7 @@ pub use transactions::open::{Adding, NotDone, Open};
 pub use transactions::outcome::{Abort, Error, NoOutput, Outcome, Unknown};
 pub use transactions::params::{Value, bytes, output};
 pub use transactions::saga::Sagas;
-pub use transactions::start::{start_branch, start_branch_with_labels};
+pub use transactions::start::{outside_transaction, start_branch, start_branch_with_labels};
 pub use transactions::strings::{path_segment, template};
 pub use transactions::transaction::Transaction;
 pub use wire::{Call, Message, MessageFormat, Retry};

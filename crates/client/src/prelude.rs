@@ -21,11 +21,11 @@ pub use crate::worker::{Context, Failure, Output, Refusal, RetryLater, Saga};
 pub use crate::{
     BlockError, Call, Error, Handfast, Message, Open, Outcome, Ran, Retry,
     join::Callee,
-    params, path_segment, shutdown_signal, start_branch, template,
+    outside_transaction, params, path_segment, shutdown_signal, start_branch, template,
     wire::{
-        AppendEvents, Branch, EventFilter, Expect, FlowRunFilter, FlowState, GroupSettings,
-        Isolation, ListFilter, NewEvent, OnExhausted, ReleaseLocks, RunSaga, Selection,
-        StoredEvent, TakenEvent,
+        AppendEvents, Branch, Compensation, EventFilter, Expect, FlowRunFilter, FlowState,
+        GroupSettings, Isolation, ListFilter, NewEvent, OnExhausted, ReleaseLocks, RunSaga,
+        Selection, StoredEvent, TakenEvent,
     },
 };
 

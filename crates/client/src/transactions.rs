@@ -3,6 +3,7 @@
 pub(crate) mod block;
 pub(crate) mod cut;
 pub(crate) mod gid;
+pub(crate) mod newest_try;
 pub(crate) mod open;
 pub(crate) mod outcome;
 pub(crate) mod params;

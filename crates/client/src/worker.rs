@@ -24,7 +24,7 @@
 //! }
 //!
 //! # async fn example(hf: Handfast) -> Result<(), Box<dyn std::error::Error>> {
-//! let mut order = Saga::<Order>::new("order", 1).edition(2027);
+//! let mut order = Saga::<Order>::new("order", 1);
 //! let receipt = order.external("charge", charge).undo(refund).output();
 //!
 //! let worker = hf.worker().saga(&order).start().await?;
@@ -47,6 +47,7 @@ mod database;
 mod declaration;
 mod failure;
 mod fallible;
+mod generated_defaults;
 mod handle;
 mod held;
 mod next_step;

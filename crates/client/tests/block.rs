@@ -1,16 +1,11 @@
 //! A block in an open transaction, when answers are lost.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
-};
+use std::time::Duration;
 
-use handfast_client::{Error, Handfast, Outcome, Ran, wire::RunSaga};
+use handfast_client::prelude::*;
+use serde_json::json;
 
-use crate::{
-    script::{Script, Step, answer, problem, transaction},
-    strings::Warnings,
-};
+use crate::script::{Script, Step, answer, problem, transaction};
 
 async fn run(hf: &Handfast) -> Ran<(), ()> {
     hf.transaction("t-1").run_with(async |_| Ok(())).await.unwrap()
@@ -88,18 +83,33 @@ async fn a_trace_goes_with_every_request_of_its_client() {
 }
 
 #[tokio::test]
-async fn a_direct_start_warns_once_for_each_saga_and_only_in_a_block() {
-    let warnings = Arc::new(AtomicUsize::new(0));
-    let _subscriber = tracing::subscriber::set_default(Warnings(Arc::clone(&warnings)));
+async fn a_direct_start_in_a_block_is_refused_unless_it_is_outside_the_transaction() {
     let script = Script::new(vec![opened(), committed()]).await;
     let hf = script.client();
-    let start = async |saga: &str| {
-        assert!(hf.sagas().start(saga, &RunSaga::default()).await.unwrap().is_committed());
-        warnings.load(Relaxed)
+    let by_name = async || hf.sagas().start("ship", &RunSaga::default()).await;
+    let block = async |_: &Open| {
+        let in_code = Saga::new("ship", 1).start(&hf, None, &json!({})).await;
+        for why in [by_name().await, in_code].map(|start| start.unwrap_err().to_string()) {
+            let cures = ["`tx.start_saga`", "`with_commit`", "`outside_transaction`"];
+            assert!(cures.iter().all(|cure| why.contains(cure)), "{why}");
+        }
+        assert_eq!(script.heard().len(), 1);
+        outside_transaction(by_name()).await
     };
-    let ran = hf.transaction("t-1").run_with(async |_| {
-        Ok::<_, ()>([start("first").await, start("first").await, start("second").await])
-    });
-    assert_eq!(ran.await.unwrap().returned, Some(Ok([1, 1, 2])));
-    assert_eq!(start("third").await, 2);
+    let ran = hf.transaction("t-1").run_with(block).await.unwrap();
+    assert!(ran.into_result().unwrap().is_committed());
+    assert!(by_name().await.unwrap().is_committed());
+}
+
+#[tokio::test]
+async fn only_the_users_wait_follows_a_later_try() {
+    let mut first = transaction("aborted", "aborted");
+    first["later_try"] = "t-1:try2".into();
+    let script = Script::new(vec![answer(200, first.clone()), committed()]).await;
+    assert!(script.client().wait("t-1", Duration::ZERO).await.unwrap().is_committed());
+    assert!(script.heard()[1].line.starts_with("GET /v1/transactions/t-1:try2 "));
+
+    let used = answer(422, problem(422, "other_content"));
+    let script = Script::new(vec![used, answer(200, first), committed()]).await;
+    assert!(run(&script.client()).await.outcome.is_aborted());
 }

@@ -7,7 +7,6 @@ mod barrier;
 mod block;
 mod consumer;
 mod decider;
-mod edition;
 mod event;
 mod fence;
 mod idempotency;

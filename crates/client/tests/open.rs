@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::script::{Script, Step, aborted, answer, busy, problem, transaction};
 use handfast_client::{
-    Call, Command, Error, Message, NotDone, Open, Outcome, Retry, output, params,
+    Call, Command, Error, Message, NotDone, Open, Outcome, Retry, params, template,
     wire::{self, Because, Branch, Bulk, BulkEdit, BulkResolve, Edit, ListFilter},
 };
 use serde_json::{Value, json};
@@ -43,12 +43,16 @@ async fn the_builder_says_steps_reservations_and_deliveries_as_the_wire_does() {
     let retry = Retry { attempts: Some(3), ..Retry::default() };
     let run = node.client().transaction("t-1").input(json!({ "room": 7 }));
     let run = run
-        .step("book", "courier", Call::post("/bookings").body(json!({ "room": "{{input.room}}" })))
-        .undo(Call::delete("/bookings/{{book.id}}").header("x-why", "undo"))
+        .step(
+            "book",
+            "courier",
+            Call::post("/bookings").body(json!({ "room": template("{{input.room}}") })),
+        )
+        .undo(Call::delete(&template("/bookings/{{book.id}}")).header("x-why", "undo"))
         .retry(retry)
         .undo_retry(Retry { cap_ms: Some(9), ..retry })
         .absent_is_undone()
-        .sql("debit", "checking", "UPDATE a SET b = $1", params![output("book.id")])
+        .sql("debit", "checking", "UPDATE a SET b = $1", params![template("{{book.id}}")])
         .after(["book"])
         .expect_rows(1)
         .reserve("hold", "stock", "POST /try", "POST /confirm", "POST /cancel")
@@ -108,7 +112,9 @@ async fn a_step_of_an_open_transaction_gives_its_output() {
     let done = running(json!([book("done", json!({ "id": "b-1" }))]));
     let committed = answer(200, transaction("committed", "committing"));
     let (node, open) = open(vec![answer(200, done), committed]).await;
-    let step = open.step("book", "courier", "POST /bookings").undo("DELETE /bookings/{{book.id}}");
+    let step = open
+        .step("book", "courier", "POST /bookings")
+        .undo(Call::delete(&template("/bookings/{{book.id}}")));
     assert_eq!(step.await.unwrap(), json!({ "id": "b-1" }));
     assert!(open.commit().await.unwrap().is_committed());
     let heard = node.heard();

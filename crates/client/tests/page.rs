@@ -83,32 +83,25 @@ fn each_sample_is_compiled() {
     }
 }
 
-async fn edition() -> Result<(), BoxError> {
-    let hf = Handfast::builder("http://127.0.0.1:7400").edition(2027).build()?;
-    let saga = Saga::<Booking>::new("booking", 1).edition(2027);
-    Ok(())
-}
-
 async fn addresses() -> Result<(), BoxError> {
-    let hf = Handfast::builder("https://a:7400,https://b:7400").edition(2027).build()?;
+    let hf = Handfast::builder("https://a:7400,https://b:7400").build()?;
     Ok(())
 }
 
 async fn node_down(url: &str, saga: Saga<Booking>) -> Result<(), BoxError> {
-    let hf = Handfast::builder(url).edition(2027).fail_fast(true).build()?;
+    let hf = Handfast::builder(url).fail_fast(true).build()?;
     let worker = hf.worker().saga(&saga).start().await?;
     Ok(())
 }
 
 async fn declaration(pool: &PgPool, provider: Provider) -> Result<(), BoxError> {
     let mut saga = Saga::<Booking>::new("booking", 1)
-        .edition(2027)
         .lock("seat/{{input.seat}}")
         .release_locks(ReleaseLocks::BeforeDeliveries)
         .label("customer", "{{input.customer}}")
         .deadline(Duration::from_hours(24));
 
-    let price = saga.transaction("quote", pool, quote).output();
+    let price = saga.transaction("quote", pool, quote).compensation(Compensation::Easy).output();
 
     let refunds = provider.clone();
     let charge = saga
@@ -171,7 +164,7 @@ async fn message_with_commit(hf: Handfast, pool: PgPool) -> Result<(), BoxError>
 }
 
 async fn transaction() -> Result<(), BoxError> {
-    let hf = Handfast::builder("http://127.0.0.1:7400").edition(2027).build()?;
+    let hf = Handfast::builder("http://127.0.0.1:7400").build()?;
     let outcome = hf
         .transaction("order-42")
         .input(json!({ "room": 7 }))

@@ -21,6 +21,8 @@ pub struct Heard {
     pub line: String,
     pub head: String,
     pub body: Value,
+    /// The body with all digits of its numbers.
+    pub text: String,
 }
 
 pub struct Script {
@@ -112,7 +114,8 @@ async fn read(socket: &mut TcpStream) -> Option<Heard> {
     let line = String::from_utf8(bytes[..head_end].to_vec()).unwrap();
     let line = line.lines().next().unwrap().into();
     let body = serde_json::from_slice(&bytes[head_end..]).unwrap_or(Value::Null);
-    Some(Heard { line, head, body })
+    let text = String::from_utf8_lossy(&bytes[head_end..]).into();
+    Some(Heard { line, head, body, text })
 }
 
 /// Stops tokio's time until the result is dropped. Otherwise it would jump while a request is on

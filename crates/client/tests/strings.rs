@@ -1,15 +1,9 @@
 //! Users' text and template values in requests.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
-};
-
 use handfast_client::{
     Call, Error, Handfast, Message, output, params, path_segment, template, wire::Branch,
 };
 use serde_json::{Value, json};
-use tracing::{Event, Level, Metadata, Subscriber, span};
 
 use crate::script::{Script, answer, transaction};
 
@@ -18,6 +12,10 @@ const ESCAPED: &str = "{{'{{'}}pay}}";
 
 async fn node() -> Script {
     Script::new(vec![answer(200, transaction("committed", "committed"))]).await
+}
+
+fn with_plain_templates(node: &Script) -> Handfast {
+    Handfast::builder(&node.url).literal_strings(false).build().unwrap()
 }
 
 async fn sent(node: &Script, hf: &Handfast, branch: Branch) -> Value {
@@ -48,10 +46,10 @@ async fn every_place_of_templates_is_escaped_and_no_other() {
         serde_json::from_str(&begin.to_string()).unwrap()
     };
     let node = node().await;
-    let literal = Handfast::builder(&node.url).literal_strings(true).build().unwrap();
+    let literal = node.client();
     assert!(literal.begin(&request(NOTE, json!(NOTE))).await.unwrap().is_committed());
     assert!(
-        node.client()
+        with_plain_templates(&node)
             .begin(&request(ESCAPED, json!({ "text": NOTE })))
             .await
             .unwrap()
@@ -64,7 +62,7 @@ async fn every_place_of_templates_is_escaped_and_no_other() {
 #[tokio::test]
 async fn template_values_stand_beside_text() {
     let node = node().await;
-    let (id, hf) = (template("{{pay.id}}"), node.client().with_literal_strings());
+    let (id, hf) = (template("{{pay.id}}"), node.client());
     let call = Call::post(&format!("/{}/{id}", path_segment("a/{{b")));
     let call = call.body(json!([id, format!("{{{id}{NOTE}{id}")]));
     let expected = json!({
@@ -72,7 +70,7 @@ async fn template_values_stand_beside_text() {
         "body": ["{{pay.id}}", "{{'{'}}{{pay.id}}{{'{{'}}pay}}{{pay.id}}"],
     });
     assert_eq!(sent(&node, &hf, Branch::step("a", "r", call)).await["do"], expected);
-    for hf in [hf, node.client()] {
+    for hf in [hf, with_plain_templates(&node)] {
         let event = sent(&node, &hf, Branch::event("a", "s", "T", json!({ "id": id }))).await;
         assert_eq!(event["events"][0]["data"], json!({ "id": "{{pay.id}}" }));
         let sql = sent(&node, &hf, Branch::sql("a", "r", "SELECT $1", params![id.as_str()])).await;
@@ -83,51 +81,20 @@ async fn template_values_stand_beside_text() {
 #[tokio::test]
 async fn a_parameter_cannot_imitate_or_contain_a_template() {
     let node = node().await;
-    let hf = node.client().with_literal_strings();
+    let hf = node.client();
     for param in [output("pay.card"), format!("no. {}", template("{{pay.id}}")).into()] {
         let refused = hf.transaction("t-1").sql("a", "r", "SELECT $1", vec![param]).run().await;
         assert!(matches!(refused, Err(Error::Setup(_))) && node.heard().is_empty());
     }
 }
 
-/// Counts the client's warnings.
-pub struct Warnings(pub Arc<AtomicUsize>);
-
-impl Subscriber for Warnings {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        *metadata.level() == Level::WARN && metadata.target().starts_with("handfast_client")
-    }
-
-    fn event(&self, event: &Event<'_>) {
-        assert!(!format!("{event:?}").contains("pay"), "{event:?}");
-        self.0.fetch_add(1, Relaxed);
-    }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-
-    fn enter(&self, _: &span::Id) {}
-
-    fn exit(&self, _: &span::Id) {}
-}
-
 #[tokio::test]
-async fn by_default_a_plain_string_is_a_template_with_one_warning() {
-    let warnings = Arc::new(AtomicUsize::new(0));
-    // With one subscriber, tracing lets any thread decide whether the warning is on.
-    let _second = tracing::Dispatch::new(Warnings(Arc::default()));
-    let _subscriber = tracing::subscriber::set_default(Warnings(Arc::clone(&warnings)));
+async fn without_literal_strings_a_plain_string_is_a_template() {
     let node = node().await;
-    let hf = node.client();
+    let hf = with_plain_templates(&node);
     let (explicit, escaped) = (template(NOTE), template::escape(NOTE));
-    let cases = [(&*explicit, NOTE, 0), (&*escaped, ESCAPED, 0), (NOTE, NOTE, 1), (NOTE, NOTE, 1)];
-    for (given, arrives, count) in cases {
+    for (given, arrives) in [(&*explicit, NOTE), (&*escaped, ESCAPED), (NOTE, NOTE)] {
         let branch = sent(&node, &hf, Branch::message("a", "r", Message::new("T", given))).await;
-        assert_eq!((&branch["message"]["data"], warnings.load(Relaxed)), (&json!(arrives), count));
+        assert_eq!(branch["message"]["data"], arrives);
     }
 }

@@ -2,7 +2,9 @@
 
 mod declarations;
 mod isolation;
+mod keys;
 mod limits;
 mod runs;
 mod signatures;
+mod values;
 mod versions;

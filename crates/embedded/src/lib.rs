@@ -8,7 +8,7 @@
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let settings = Settings::directory("data").resource("shop", "postgres://app@127.0.0.1/shop");
-//! let hf = handfast_embedded::open(settings.edition(2027)).await?;
+//! let hf = handfast_embedded::open(settings).await?;
 //! // With a dedicated node: let hf = Handfast::connect("http://127.0.0.1:7400").await?;
 //! let lease = hf.lock("nightly-report").acquire().await?;
 //! # Ok(())

@@ -42,7 +42,6 @@ impl fmt::Debug for Node {
 struct Shared {
     node: handfast_node::Node,
     config: Config,
-    edition: Option<u16>,
     router: Router,
     runtime: Handle,
     closing: CancellationToken,
@@ -56,10 +55,11 @@ impl Node {
     /// # Errors
     /// Settings are wrong, or the storage cannot be used: for example, another node has it open.
     pub async fn open(settings: Settings) -> Result<Self, Error> {
-        let edition = settings.edition;
-        // Only a client knows the editions, and an unknown one must not start the node.
-        let unconnected = Handfast::in_process(|_| ready(Err::<Response, _>(ServiceError::Closed)));
-        with_edition(unconnected, edition).build().map_err(Error::Client)?;
+        if let Some(year) = settings.edition {
+            // Only a client knows the edition, and an unknown one must not start the node.
+            let closed = |_| ready(Err::<Response, _>(ServiceError::Closed));
+            Handfast::in_process(closed).edition(year).build().map_err(Error::Client)?;
+        }
         let (config, storage, participants) = match spawn_blocking(|| settings.open()).await {
             Ok(opened) => opened?,
             Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
@@ -74,7 +74,6 @@ impl Node {
             router: in_process_router(&node, &config).into(),
             node,
             config,
-            edition,
             runtime: Handle::current(),
             closing: CancellationToken::new(),
             listeners: TaskTracker::new(),
@@ -91,7 +90,7 @@ impl Node {
         self.client.clone()
     }
 
-    /// Starts a client of this node with other options, which win over those of its edition.
+    /// Starts a client of this node with other options.
     pub fn client_builder(&self) -> Builder {
         Arc::clone(&self.shared).client_builder()
     }
@@ -136,20 +135,12 @@ impl Node {
     }
 }
 
-fn with_edition(builder: Builder, edition: Option<u16>) -> Builder {
-    match edition {
-        Some(year) => builder.edition(year),
-        None => builder,
-    }
-}
-
 impl Shared {
     fn client_builder(self: Arc<Self>) -> Builder {
-        let edition = self.edition;
         let builder = Handfast::in_process(move |request| Arc::clone(&self).answer(request));
         // This node is never down. A worker that did not wait for its recovery would return before
         // it has stored its sagas.
-        with_edition(builder, edition).start_without_node(false)
+        builder.start_without_node(false)
     }
 
     fn has_ended(&self) -> bool {

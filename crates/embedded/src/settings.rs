@@ -21,8 +21,7 @@ pub struct Settings {
 impl fmt::Debug for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut settings = f.debug_struct("Settings");
-        settings.field("keys", &self.values.keys()).field("edition", &self.edition);
-        settings.finish_non_exhaustive()
+        settings.field("keys", &self.values.keys()).finish_non_exhaustive()
     }
 }
 
@@ -63,7 +62,7 @@ impl Settings {
         Self { source, values: BTreeMap::new(), participants: Vec::new(), edition: None }
     }
 
-    /// The [edition](handfast_client::Builder::edition) of the node's client, such as 2027.
+    /// Has no effect: the only edition is 2027, which is the default. Any other is refused.
     pub fn edition(mut self, year: u16) -> Self {
         self.edition = Some(year);
         self

@@ -7,7 +7,7 @@
 //! use handfast_embedded::{Settings, testing::TestNode};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let node = TestNode::open(Settings::in_memory().edition(2027)).await?;
+//! let node = TestNode::open(Settings::in_memory()).await?;
 //! let hold = node.client().transaction("hold").wait("paid").signal("paid");
 //! let _running = hold.within(Duration::from_hours(1)).start().await?;
 //! assert_eq!(node.fast_forward("hold").await?.state, State::Aborted);

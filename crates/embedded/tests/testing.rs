@@ -16,7 +16,7 @@ struct Booking {
 async fn an_unconfirmed_booking_is_refunded() -> Result<(), BoxError> {
     let charges = Arc::new(Mutex::new(BTreeSet::new()));
     let (charged, refunded) = (Arc::clone(&charges), Arc::clone(&charges));
-    let mut saga = Saga::<Booking>::new("booking", 1).edition(2027);
+    let mut saga = Saga::<Booking>::new("booking", 1);
     saga.external("charge", async move |cx| {
         charged.lock().await.insert(cx.key().to_owned());
         if cx.attempt() < 3 { Err("the response is lost".into()) } else { Ok(()) }
@@ -27,7 +27,7 @@ async fn an_unconfirmed_booking_is_refunded() -> Result<(), BoxError> {
     });
     saga.wait::<()>("confirmed", "confirmed", Duration::from_mins(30));
 
-    let node = TestNode::open(Settings::in_memory().edition(2027)).await?;
+    let node = TestNode::open(Settings::in_memory()).await?;
     let hf = node.client();
     let worker = hf.worker().saga(&saga).start().await?;
     let _running = saga.start(&hf, "monday", &Booking { seat: "A1".into() }).await?;
@@ -48,7 +48,7 @@ fn the_manual_shows_that_test() {
 
 #[tokio::test]
 async fn all_retries_of_a_failing_step_pass_until_it_pauses() -> Result<(), BoxError> {
-    let mut saga = Saga::<Booking>::new("booking", 1).edition(2027);
+    let mut saga = Saga::<Booking>::new("booking", 1);
     saga.external("charge", async |_| Err::<(), _>("a bug".into()));
     let node = TestNode::open(Settings::in_memory()).await?;
     let worker = node.client().worker().saga(&saga).start().await?;
@@ -60,7 +60,7 @@ async fn all_retries_of_a_failing_step_pass_until_it_pauses() -> Result<(), BoxE
 #[tokio::test]
 async fn a_queued_run_waits_for_its_delay_and_for_the_run_ahead() -> Result<(), BoxError> {
     let (hour, seat) = (Duration::from_hours(1), Booking { seat: "A1".into() });
-    let mut saga = Saga::<Booking>::new("booking", 1).edition(2027).queue_concurrency(1);
+    let mut saga = Saga::<Booking>::new("booking", 1).queue_concurrency(1);
     saga.branch(Branch::wait("rest").delay(2 * hour));
     saga.external("ship", async |_| Ok(()));
     let node = TestNode::open(Settings::in_memory()).await?;
@@ -77,11 +77,11 @@ async fn a_queued_run_waits_for_its_delay_and_for_the_run_ahead() -> Result<(), 
 }
 
 #[tokio::test]
-async fn the_client_has_the_edition_unless_an_option_wins() -> Result<(), BoxError> {
+async fn the_client_has_literal_strings_unless_an_option_wins() -> Result<(), BoxError> {
     let unknown = TestNode::open(Settings::in_memory().edition(2026)).await.unwrap_err();
     assert!(unknown.to_string().contains("use 2027"), "{unknown}");
 
-    let node = TestNode::open(Settings::in_memory().edition(2027)).await?;
+    let node = TestNode::open(Settings::in_memory()).await?;
     let explicit = node.node().client_builder().literal_strings(false).build()?;
     for (hf, gid, stored) in [(node.client(), "a", "{{input.x}}"), (explicit, "b", "filled")] {
         let noted = hf.transaction(gid).input(serde_json::json!({ "x": "filled" }));

@@ -17,7 +17,7 @@ use super::http::{
 };
 use crate::{
     Error, Handfast, Shard,
-    edition::Edition,
+    edition::{self, EDITION},
     transactions::strings::{Strings, untagged},
     wire::{Extended, Labels},
 };
@@ -42,13 +42,13 @@ pub struct Builder {
     token_file: Option<PathBuf>,
     ca_file: Option<PathBuf>,
     timeout: Duration,
-    edition: Option<u16>,
-    has_literal_strings: Option<bool>,
-    starts_without_node: Option<bool>,
+    edition: u16,
+    has_literal_strings: bool,
+    starts_without_node: bool,
     fails_fast: bool,
 }
 
-crate::debug::by_name!(Builder, timeout, edition);
+crate::debug::by_name!(Builder, timeout);
 
 impl Builder {
     pub(crate) fn new(url: &str) -> Self {
@@ -60,9 +60,9 @@ impl Builder {
             token_file,
             ca_file,
             timeout: TIMEOUT,
-            edition: None,
-            has_literal_strings: None,
-            starts_without_node: None,
+            edition: EDITION,
+            has_literal_strings: true,
+            starts_without_node: true,
             fails_fast: false,
         }
     }
@@ -71,12 +71,9 @@ impl Builder {
         Self { service: Some(service), ..Self::new(IN_PROCESS) }
     }
 
-    /// Chooses the safe defaults of a year; the only edition is 2027. It turns on
-    /// [`literal_strings`](Self::literal_strings) and
-    /// [`start_without_node`](Self::start_without_node), and its workers remove the barrier's rows
-    /// after 3 days. An option that you set wins, in any order. It changes no stored definition.
+    /// Has no effect: the only edition is 2027, which is the default. Any other is refused.
     pub fn edition(mut self, year: u16) -> Self {
-        self.edition = Some(year);
+        self.edition = year;
         self
     }
 
@@ -107,19 +104,17 @@ impl Builder {
     }
 
     /// Whether plain strings in transactions arrive unchanged, so that `{{` in a user's text is
-    /// safe. Only the results of [`template()`](crate::template()) are templates then. Without
-    /// an [edition](Self::edition), the node by default reads `{{` in any call, message or event as
-    /// a template.
+    /// safe. Only the results of [`template()`](crate::template()) are templates then. Default
+    /// true; with false, the node reads `{{` in any call, message or event as a template.
     pub fn literal_strings(mut self, are_literal: bool) -> Self {
-        self.has_literal_strings = Some(are_literal);
+        self.has_literal_strings = are_literal;
         self
     }
 
     /// Whether `start` of a worker of sagas succeeds while the node is down. The worker then
-    /// connects and stores its sagas in the background. Without an [edition](Self::edition),
-    /// `start` by default fails.
+    /// connects and stores its sagas in the background. Default true.
     pub fn start_without_node(mut self, starts: bool) -> Self {
-        self.starts_without_node = Some(starts);
+        self.starts_without_node = starts;
         self
     }
 
@@ -153,9 +148,8 @@ impl Builder {
     }
 
     fn link(self) -> Result<Link, Error> {
-        let edition = Edition::of(self.edition).map_err(Error::Setup)?;
-        let mut strings = Strings::default();
-        strings.are_literal = self.has_literal_strings.unwrap_or(edition.has_literal_strings);
+        edition::check(self.edition).map_err(Error::Setup)?;
+        let strings = Strings { are_literal: self.has_literal_strings };
         let bases = addresses(&self.url)?;
         let token = crate::connection::http::Token::new(self.token, self.token_file)?;
         let carrier = match self.service {
@@ -171,9 +165,8 @@ impl Builder {
             headers: HeaderMap::new(),
             reason: None,
             strings,
-            edition,
             labels: Labels::new(),
-            starts_without_node: self.starts_without_node.unwrap_or(edition.starts_without_node),
+            starts_without_node: self.starts_without_node,
             keeps_retries: false,
         })
     }
@@ -215,8 +208,6 @@ pub(crate) struct Link {
     pub headers: HeaderMap,
     pub reason: Option<HeaderValue>,
     pub strings: Strings,
-    #[cfg_attr(not(feature = "worker"), allow(dead_code))]
-    pub edition: Edition,
     /// The labels of the transactions that are begun.
     pub labels: Labels,
     #[cfg_attr(not(feature = "worker"), allow(dead_code))]

@@ -4,7 +4,7 @@ use hyper::header::HeaderValue;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
-use super::start::in_block;
+use super::{newest_try::Tries, start::in_block};
 use crate::{
     Abort, Error, Handfast, NotDone, Open, Outcome, Unknown,
     client::REUSED,
@@ -135,7 +135,7 @@ async fn read_opening(
     let problem = call.last.as_ref().ok().and_then(|answer| answer.problem());
     // With `differs`, another kind of work has the gid, whose outcome says nothing about a block.
     if problem.is_some_and(|problem| problem.code == REUSED && problem.differs.is_empty()) {
-        let outcome = handfast.wait(gid, handfast.link.timeout).await;
+        let outcome = handfast.wait_following(gid, handfast.link.timeout, Tries::Restarts).await;
         let mut outcome = or_unknown(handfast, gid, outcome);
         if let Outcome::Aborted(abort) = &mut outcome {
             let first_cure = abort.cure.take().map(|cure| format!(" {cure}")).unwrap_or_default();

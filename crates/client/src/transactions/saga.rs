@@ -68,8 +68,7 @@ impl Sagas {
         self.handfast.link.read("/v1/sagas".into()).await
     }
 
-    /// One version of a saga; the last one if `version` is `None`. It lacks the saga's `queue` and
-    /// `edition`.
+    /// One version of a saga; the last one if `version` is `None`. It lacks the saga's `queue`.
     ///
     /// # Errors
     /// [`Error::NotFound`]: there is no such saga or version.
@@ -186,7 +185,7 @@ impl Sagas {
         run: &RunRequest,
         patience: Duration,
     ) -> Result<Outcome, Error> {
-        start::warn_if_in_block(name);
+        start::check_not_in_block(name)?;
         let path = format!("/v1/sagas/{}:run", escape(name));
         let run = with_client_labels(&self.handfast, run)?;
         let as_child = self.handfast.parent().map(|parent| self.handfast.with_parent(&parent));
@@ -200,7 +199,7 @@ impl Sagas {
     }
 
     /// Starts a saga without waiting for it, as [`Transaction::start`](crate::Transaction::start).
-    /// Inside a block it survives a rollback, unlike [`Open::start_saga`](crate::Open::start_saga).
+    /// Inside a block it fails, except [`outside_transaction`](crate::outside_transaction).
     ///
     /// # Errors
     /// The transaction did not start, so nothing of it can happen.
@@ -217,7 +216,7 @@ pub(crate) fn with_client_labels(hf: &Handfast, run: &RunRequest) -> Result<RunR
 }
 
 /// The body of the request that starts a run under this gid.
-pub(crate) fn body_with_gid(run: &RunRequest, gid: String) -> Bytes {
+fn body_with_gid(run: &RunRequest, gid: String) -> Bytes {
     let mut request = run.clone();
     request.gid = Some(gid);
     json(&request)

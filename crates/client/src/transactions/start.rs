@@ -1,25 +1,17 @@
 //! Starts of sagas that happen if and only if a transaction commits.
 
-use std::collections::BTreeSet;
-
-use parking_lot::Mutex;
 use serde_json::json;
 use tokio::task::futures::TaskLocalFuture;
 
 use super::strings;
 use crate::{
-    Handfast, Value, path_segment,
+    Error, Handfast, Value, path_segment,
     wire::{Branch, Call, Labels, RunSaga, header},
 };
 
-/// Names may come from users, so the set of them needs a bound.
-const WARNED_SAGAS_MAX: usize = 1_000;
-
-static WARNED_SAGAS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-
 tokio::task_local! {
-    /// It is set while the code of a block or of a joined request runs.
-    static IN_BLOCK: ();
+    /// Whether the code of a block or of a joined request runs.
+    static IN_BLOCK: bool;
     /// The gid of the run whose step runs.
     static PARENT: Option<String>;
 }
@@ -96,23 +88,25 @@ fn branch_with_body(branch: &str, saga: &str, body: Value) -> Branch {
     Branch::deliver(branch, "sagas", Call::from(call.as_str()).body(body))
 }
 
-/// Marks `block` as the code of a transaction, for [`warn_if_in_block`].
-pub(crate) fn in_block<F: Future>(block: F) -> TaskLocalFuture<(), F> {
-    IN_BLOCK.scope((), block)
+/// Runs `work` as if it were outside the block around it. It may then start a saga through the
+/// client, and that run goes on even if the block rolls back.
+pub fn outside_transaction<F: IntoFuture>(work: F) -> impl Future<Output = F::Output> {
+    IN_BLOCK.scope(false, work.into_future())
 }
 
-/// Warns, once for each saga, of a start that would survive the rollback of the block around it.
-pub(crate) fn warn_if_in_block(saga: &str) {
-    if IN_BLOCK.try_with(|()| is_first_warning(saga)).unwrap_or(false) {
-        tracing::warn!(
-            saga,
-            "a saga is started inside a transaction's block, and runs even if the block rolls \
-             back. To start it only with the commit, use `tx.start_saga`"
-        );
+/// Marks `block` as the code of a transaction, for [`check_not_in_block`].
+pub(crate) fn in_block<F: Future>(block: F) -> TaskLocalFuture<bool, F> {
+    IN_BLOCK.scope(true, block)
+}
+
+/// Refuses a start that would survive the rollback of the block around it.
+pub(crate) fn check_not_in_block(saga: &str) -> Result<(), Error> {
+    if !IN_BLOCK.try_get().unwrap_or(false) {
+        return Ok(());
     }
-}
-
-fn is_first_warning(saga: &str) -> bool {
-    let mut warned = WARNED_SAGAS.lock();
-    warned.len() < WARNED_SAGAS_MAX && warned.insert(saga.into())
+    Err(Error::Setup(format!(
+        "the saga `{saga}` is started inside a transaction's block, and would run even if the \
+         block rolls back. To start it with the commit, use `tx.start_saga` or `with_commit`; to \
+         start it in any case, wrap the call in `outside_transaction`"
+    )))
 }

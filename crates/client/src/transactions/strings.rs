@@ -6,10 +6,7 @@
 
 use std::{
     hash::{BuildHasher as _, RandomState},
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::OnceLock,
 };
 
 use serde_json::{Value, json};
@@ -23,9 +20,9 @@ use crate::{
 /// `{{` and the tag. It is made by the first template value.
 static OPENING: OnceLock<String> = OnceLock::new();
 
-/// A template value: text in which the node replaces `{{branch.field}}` and `{{input.field}}`, also
-/// for a client with [`literal_strings`](crate::Builder::literal_strings). Pass it only text that
-/// you have written, and put users' text beside the result:
+/// A template value: text in which the node replaces `{{branch.field}}` and `{{input.field}}`. Plain
+/// strings [arrive unchanged](crate::Builder::literal_strings). Pass it only text that you have
+/// written, and put users' text beside the result:
 ///
 /// ```
 /// use handfast_client::{Call, path_segment, template};
@@ -83,10 +80,9 @@ fn for_each_text(value: &mut Value, change: &dyn Fn(&mut String)) {
 }
 
 /// What plain strings mean in the requests of a client.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct Strings {
     pub are_literal: bool,
-    has_warned: Arc<AtomicBool>,
 }
 
 impl Strings {
@@ -144,8 +140,8 @@ impl Strings {
     /// template, unless it is given as `{"text": …}`.
     fn encode_param(&self, param: &mut Value) -> Result<(), &'static str> {
         if self.are_literal && param.get("output").is_some() {
-            return Err("is `{\"output\": …}`, which a user's JSON could be too: with \
-                        `literal_strings`, write `template(\"{{branch.field}}\")`");
+            return Err("is `{\"output\": …}`, which a user's JSON could be too: write \
+                        `template(\"{{branch.field}}\")`");
         }
         let Some(text) = param.as_str().filter(|text| text.contains("{{")) else { return Ok(()) };
         if parts(text).len() == 1 {
@@ -188,19 +184,8 @@ impl Strings {
     }
 
     fn encode_text(&self, text: &mut String) {
-        if !text.contains("{{") {
-            return;
-        }
-        if self.are_literal {
+        if self.are_literal && text.contains("{{") {
             *text = escaped(text);
-        } else if parts(text).iter().any(|part| part.replace("{{'{{'}}", "").contains("{{"))
-            && !self.has_warned.swap(true, Relaxed)
-        {
-            tracing::warn!(
-                "a plain string contains `{{{{`, so the node reads it as a template; if it came \
-                 from a user, it can reveal the outputs of other branches. Set `literal_strings` \
-                 on the client, and write templates with `template()`"
-            );
         }
     }
 }

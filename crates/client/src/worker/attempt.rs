@@ -35,6 +35,8 @@ const RESULT_BYTES_MAX: usize = 256 << 10;
 /// A call for which this worker has a function. It is public only for the sealed driver trait.
 pub struct Attempt {
     pub(super) call: WorkerCall,
+    /// The function's idempotency key.
+    pub(super) key: String,
     pub(super) client: Handfast,
     pub(super) cancel: CancelSignal,
     /// Whether the user's function has been called.
@@ -56,9 +58,9 @@ pub(super) enum LeaseState {
 }
 
 impl Attempt {
-    /// Returns the call's failure if the worker lacks its function.
+    /// Returns the call's failure if the worker lacks its function, or the call its key.
     pub(super) fn new(
-        call: WorkerCall,
+        mut call: WorkerCall,
         sagas: &[Arc<Declaration>],
         client: &Handfast,
     ) -> Result<Self, Box<WorkerResult>> {
@@ -74,9 +76,14 @@ impl Attempt {
             let why = format!("this worker lacks the {verb} of `{step}` in {saga}@{version}");
             return Err(WorkerResult::failed(lease, exception("MissingFunction", &why, "")).into());
         };
+        let Some(key) = call.key.take() else {
+            let why = "the call has no `key`, because the node is older than this worker: upgrade \
+                       the nodes first";
+            return Err(WorkerResult::failed(&call.lease, exception("OldNode", why, "")).into());
+        };
         let (cancel, has_begun) = Default::default();
         let (client, taken_at) = (client.clone(), Instant::now());
-        Ok(Self { call, client, cancel, has_begun, saga, branch_index, taken_at })
+        Ok(Self { call, key, client, cancel, has_begun, saga, branch_index, taken_at })
     }
 
     pub(super) fn functions(&self) -> &StepFunctions {
@@ -84,8 +91,8 @@ impl Attempt {
         functions.expect("an attempt is made only for a branch with functions")
     }
 
-    pub(super) fn has_uuid_key(&self) -> bool {
-        self.saga.edition().has_uuid_keys
+    pub(super) fn may_be_first_function(&self) -> bool {
+        !self.is_undo() && self.saga.may_be_first_function(self.branch_index)
     }
 
     pub(super) fn is_undo(&self) -> bool {
@@ -109,34 +116,20 @@ impl Attempt {
         tracing::info_span!("handfast_call", gid, saga, step, verb, attempt, traceparent)
     }
 
-    /// The result of a call whose input does not fit its type.
-    pub(super) fn unreadable_input(&self, why: &str) -> Failure {
-        if self.is_undo() || !self.saga.is_step_after_function(self.branch_index) {
-            return Failure::bad_input("input", why);
+    /// The result of a call whose value at `place` does not fit its type.
+    ///
+    /// A step fails, so that its run pauses until the code is corrected. An undo or a delivery
+    /// refuses, which makes it stuck at once.
+    pub(super) fn misfit(&self, place: &str, why: &str) -> Failure {
+        if !self.is_do_of_step() || self.saga.says_abort(self.branch_index) {
+            return Failure::bad_input(place, why);
         }
-        // The code is wrong and not the input, so a refusal would abort every run under way.
         let message = format!(
-            "this worker cannot read an input that an earlier step of {} has read: {why}; keep the \
-             old type for this version, and give the new type a new version",
+            "{place} does not fit its type in {}: {why}. Correct the code and retry the run, or \
+             abort the run",
             self.saga.label()
         );
-        Failure::named("ChangedInput", &message)
-    }
-
-    /// The result of a call that needs the output `json` of `branch`, which does not fit its type.
-    pub(super) fn unreadable_output(&self, branch: &str, json: &str, why: &str) -> Failure {
-        let pauses = !self.is_undo() && self.saga.pauses(self.branch_index);
-        let is_of_function = self.saga.functions().any(|(it, _)| it.name == branch);
-        if !pauses || !is_of_function || values::is_omitted(json) {
-            return Failure::bad_input(branch, why);
-        }
-        // A refusal would cancel a run that a corrected program could finish.
-        let message = format!(
-            "this worker cannot read the output that the step `{branch}` of {} has returned: \
-             {why}; keep the old type for this version, and give the new type a new version",
-            self.saga.label()
-        );
-        Failure::named("ChangedOutput", &message)
+        Failure::named("BadInput", &message)
     }
 
     pub(super) fn write_output<O: Data>(&self, output: &O) -> Result<String, serde_json::Error> {
@@ -147,9 +140,15 @@ impl Attempt {
         Ok(json)
     }
 
-    /// The function has had its effect, and another attempt would only return the same.
-    pub(super) fn omit_output(&self, why: &serde_json::Error) -> String {
-        self.warn_of_unreadable_output(&why.to_string());
+    /// The function has had its effect, and another attempt would only return the same. So an
+    /// output without JSON is marked as omitted. NaN is written as null, which an undo would take
+    /// for no output.
+    pub(super) fn write_external_output<O: Data>(&self, output: &O) -> String {
+        match self.write_output(output) {
+            Ok(json) if json != "null" || values::read::<O>(&json).is_ok() => return json,
+            Ok(_) => {}
+            Err(why) => self.warn_of_unreadable_output(&why.to_string()),
+        }
         OMITTED.into()
     }
 

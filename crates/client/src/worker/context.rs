@@ -9,7 +9,9 @@ use std::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::watch;
 
-use super::{Failure, Output, attempt::Attempt, protocol::WorkerCall, values};
+use super::{
+    Data, Failure, Output, attempt::Attempt, generated_defaults, protocol::WorkerCall, values,
+};
 use crate::{Handfast, Value, barrier::call::uuid_of, wire::RawJson};
 
 /// The first argument of each function of a saga whose input is an `I`.
@@ -18,7 +20,6 @@ pub struct Context<I> {
     pub input: I,
     attempt: Arc<Attempt>,
     arguments: Arguments,
-    key: String,
     uuid_key: String,
 }
 
@@ -78,27 +79,28 @@ pub enum Cancellation {
     WorkerStopped,
 }
 
-impl<I: DeserializeOwned> Context<I> {
+impl<I: Data> Context<I> {
     /// Reads the call's body. Its function must be called next.
     pub(super) fn read(attempt: &Arc<Attempt>) -> Result<Self, Failure> {
         let arguments = Arguments::read(attempt)?;
-        let input = values::read(arguments.input.text());
-        let input = input.map_err(|why| attempt.unreadable_input(&why))?;
-        let key = format!("{}/{}", attempt.call.gid, attempt.call.branch);
-        let uuid_key = uuid_of(&key);
-        let key = if attempt.has_uuid_key() { uuid_key.clone() } else { key };
+        let json = arguments.input.text();
+        let input = values::read(json).map_err(|why| attempt.misfit("input", &why))?;
+        if attempt.may_be_first_function() {
+            generated_defaults::check(&input, json)?;
+        }
+        let uuid_key = uuid_of(&format!("{}/{}", attempt.call.gid, attempt.call.branch));
         attempt.has_begun.store(true, Relaxed);
-        Ok(Self { input, attempt: Arc::clone(attempt), arguments, key, uuid_key })
+        Ok(Self { input, attempt: Arc::clone(attempt), arguments, uuid_key })
     }
 }
 
 impl Arguments {
     fn read(attempt: &Attempt) -> Result<Self, Failure> {
         let read = values::read::<Self>(&attempt.call.body);
-        let arguments = read.map_err(|why| Failure::bad_input("the call's body", &why))?;
+        let arguments = read.map_err(|why| attempt.misfit("the call's body", &why))?;
         for need in &attempt.functions().needs {
             let json = arguments.output_of(need.name);
-            (need.check)(json).map_err(|why| attempt.unreadable_output(need.name, json, &why))?;
+            (need.check)(json).map_err(|why| attempt.misfit(&output_place(need.name), &why))?;
         }
         Ok(arguments)
     }
@@ -115,13 +117,12 @@ impl<I> Context<I> {
     }
 
     /// The idempotency key, to pass to a provider. It is the same in all attempts of a step and in
-    /// its undo, and differs for each run, step and item. It is a UUID if the saga has an
-    /// [edition](super::Saga::edition), and can otherwise be longer than 64 characters.
+    /// its undo, and differs for each run, step and item.
     pub fn key(&self) -> &str {
-        &self.key
+        &self.attempt.key
     }
 
-    /// The [key](Self::key) as a UUID, also in a saga without an edition.
+    /// The [key](Self::key) as a UUID, in any version of a saga.
     pub fn uuid_key(&self) -> &str {
         &self.uuid_key
     }
@@ -136,19 +137,20 @@ impl<I> Context<I> {
     /// checks.
     ///
     /// # Errors
-    /// A refusal if the branch has no output: read [`Output::optional`] where that can happen. An
-    /// ordinary failure if the step does not need the output.
+    /// The step does not need the output, or the branch has none: read [`Output::optional`] where
+    /// that can happen.
     pub fn output<T: DeserializeOwned>(&self, output: Output<T>) -> Result<T, Failure> {
         let json = self.needed_output(output.name)?;
-        values::read_output(json).map_err(|why| Failure::bad_input(output.name, &why))
+        values::read_output(json)
+            .map_err(|why| self.attempt.misfit(&output_place(output.name), &why))
     }
 
     /// The item, in a step with [`for_each`](super::Step::for_each).
     ///
     /// # Errors
-    /// A refusal if the item is no `T`.
+    /// The item is no `T`.
     pub fn item<T: DeserializeOwned>(&self) -> Result<T, Failure> {
-        values::read(self.arguments.item.text()).map_err(|why| Failure::bad_input("item", &why))
+        values::read(self.arguments.item.text()).map_err(|why| self.attempt.misfit("item", &why))
     }
 
     /// The place of the [item](Self::item) in its list, from 0; `None` in a step without a list.
@@ -200,10 +202,7 @@ impl<I> Context<I> {
 
     /// The output of an external step for its undo; `None` if no attempt has returned one.
     pub(super) fn own_output<O: DeserializeOwned>(&self) -> Result<Option<O>, Failure> {
-        match self.arguments.output.text() {
-            json if values::is_omitted(json) => Ok(None),
-            json => read_own_output(json),
-        }
+        read_own_output(self.arguments.output.text())
     }
 
     fn needed_output(&self, name: &str) -> Result<&str, Failure> {
@@ -220,6 +219,11 @@ impl<I> Context<I> {
     }
 }
 
+fn output_place(branch: &str) -> String {
+    format!("the output of `{branch}`")
+}
+
+/// An undo that cannot read it is stuck.
 pub(super) fn read_own_output<O: DeserializeOwned>(json: &str) -> Result<O, Failure> {
     values::read_output(json).map_err(|why| Failure::bad_input("the step's output", &why))
 }

@@ -10,8 +10,7 @@ use serde_json::json;
 
 use super::{Failure, attempt::Attempt, database::SharedBarrierTable, held::LEASES_MAX};
 use crate::{
-    Error, Value,
-    edition::Edition,
+    Error, Value, edition,
     wire::{Branch, BranchKind, Call, Definition, Isolation, OnExhausted, StepLimit, StepOptions},
 };
 
@@ -94,17 +93,12 @@ impl Declaration {
         format!("{}@{}", self.settings.name, self.settings.version)
     }
 
-    /// An unknown edition fails the [check](Self::check), so no function runs with it.
-    pub fn edition(&self) -> Edition {
-        Edition::of(self.settings.edition).unwrap_or(Edition::NONE)
-    }
-
     pub fn functions(&self) -> impl Iterator<Item = (&Branch, &StepFunctions)> {
         self.branches.iter().filter_map(|it| Some((&it.branch, it.functions.as_ref()?)))
     }
 
-    /// Whether the branch at this index is a step that runs only after a function has been done.
-    pub fn is_step_after_function(&self, at: usize) -> bool {
+    /// Whether the branch at this index is a step that can be the first function of a run.
+    pub fn may_be_first_function(&self, at: usize) -> bool {
         let is_step = |branch: &Branch| branch.kind == Some(BranchKind::Step);
         let is_always_done = |DeclaredBranch { branch, functions }: &DeclaredBranch| {
             let may_be_skipped = branch.only_if.is_some() || branch.for_each.is_some();
@@ -112,17 +106,14 @@ impl Declaration {
         };
         let is_in_order = self.branches[..=at].iter().all(|it| it.branch.after.is_none());
         let follows_function = is_in_order && self.branches[..at].iter().any(is_always_done);
-        is_step(&self.branches[at].branch) && follows_function
+        is_step(&self.branches[at].branch) && !follows_function
     }
 
-    /// Whether the branch at this index is a step that waits for an operator when its retries are
-    /// over.
-    pub fn pauses(&self, at: usize) -> bool {
-        let DeclaredBranch { branch, functions } = &self.branches[at];
-        let of_step = functions.as_ref().and_then(|it| it.on_exhausted);
+    /// Whether the function at this index, or else its saga, says `on_exhausted: abort`.
+    pub fn says_abort(&self, at: usize) -> bool {
+        let of_step = self.branches[at].functions.as_ref().and_then(|it| it.on_exhausted);
         let of_saga = self.settings.defaults.as_ref().and_then(|it| it.on_exhausted);
-        let on_exhausted = of_step.or(of_saga).unwrap_or(self.edition().on_exhausted);
-        branch.kind == Some(BranchKind::Step) && on_exhausted == OnExhausted::Pause
+        of_step.or(of_saga) == Some(OnExhausted::Abort)
     }
 
     pub fn add(
@@ -174,7 +165,7 @@ impl Declaration {
     /// Finds the mistakes that the node could not see or explain.
     pub fn check(&self) -> Result<(), String> {
         check_name(&self.settings.name)?;
-        Edition::of(self.settings.edition)?;
+        self.settings.edition.map_or(Ok(()), edition::check)?;
         if self.settings.version == 0 {
             return Err("its version must be 1 or more".into());
         }

@@ -51,7 +51,7 @@ impl Failure {
         matches!(self.0, FailureKind::Refusal(_))
     }
 
-    /// A refusal, because no retry would make the value fit its type.
+    /// The refusal of a value that does not fit its type.
     pub(super) fn bad_input(place: &str, why: &str) -> Self {
         Self::refusal(json!({ "code": "bad_input", "detail": format!("{place}: {why}") }))
     }

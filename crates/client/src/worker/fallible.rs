@@ -95,7 +95,7 @@ where
                 function.start((context, last))
             };
             let output = running.await.map_err(Into::<Failure>::into)?;
-            Ok(attempt.write_output(&output).unwrap_or_else(|why| attempt.omit_output(&why)))
+            Ok(attempt.write_external_output(&output))
         })
     })
 }

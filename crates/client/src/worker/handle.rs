@@ -8,7 +8,6 @@ use super::{
     Saga,
     declaration::Declaration,
     held::LEASES_MAX,
-    old_rows::Removal,
     polls::{Phase, Poller},
     register::{await_decided_runs, register},
 };
@@ -62,7 +61,7 @@ pub struct WorkerBuilder {
     sagas: Vec<Arc<Declaration>>,
     concurrency: usize,
     grace: Option<Duration>,
-    removal: Option<Removal>,
+    remove_rows_after: Option<Duration>,
 }
 
 crate::debug::by_name!(WorkerBuilder, concurrency, grace);
@@ -71,13 +70,12 @@ impl Handfast {
     /// A worker, which runs the functions of [sagas in code](crate::worker).
     pub fn worker(&self) -> WorkerBuilder {
         let client = self.clone();
-        let after = self.link.edition.remove_rows_after;
         WorkerBuilder {
             client,
             sagas: Vec::new(),
             concurrency: CONCURRENCY,
             grace: None,
-            removal: after.map(|after| Removal { after, is_default: true }),
+            remove_rows_after: None,
         }
     }
 }
@@ -104,16 +102,15 @@ impl WorkerBuilder {
 
     /// Removes the barrier's rows of this worker's transaction steps, which hold their outputs,
     /// this long after their run has ended. It must be at most half of the node's `retention_ms`,
-    /// and should be longer than the time between two backups of the node. The default is 3 days
-    /// if the client has an [edition](crate::Builder::edition); otherwise rows stay.
+    /// and should be longer than the time between two backups of the node. By default, rows stay.
     pub fn remove_barrier_rows_after(mut self, after: Duration) -> Self {
-        self.removal = Some(Removal { after, is_default: false });
+        self.remove_rows_after = Some(after);
         self
     }
 
-    /// Removes none of the barrier's rows, even if the client has an edition.
+    /// Removes none of the barrier's rows, which is the default.
     pub fn keep_barrier_rows(mut self) -> Self {
-        self.removal = None;
+        self.remove_rows_after = None;
         self
     }
 
@@ -121,8 +118,9 @@ impl WorkerBuilder {
     /// missing definitions, which needs the role `operate`. The functions then run as tasks of the
     /// current runtime, and the worker outlives a node that is down.
     ///
-    /// If the client has [`start_without_node`](crate::Builder::start_without_node) and the node is
-    /// down, all that is done in the background. A refusal then [ends](Worker::ended) the worker.
+    /// If the node is down, all that is done
+    /// [in the background](crate::Builder::start_without_node). A refusal then
+    /// [ends](Worker::ended) the worker.
     ///
     /// # Errors
     /// The worker has not started.
@@ -200,24 +198,13 @@ impl WorkerBuilder {
         self.check().map_err(Error::Setup)?;
         // The node stores the versions of a saga in ascending order.
         self.sagas.sort_by_key(|saga| saga.settings.version);
-        self.log_missing_editions();
-        Ok(Poller::new(self.client, self.sagas, self.concurrency, self.grace, self.removal))
-    }
-
-    fn log_missing_editions(&self) {
-        let sagas = self.sagas.iter().filter(|saga| saga.settings.edition.is_none());
-        let mut names: Vec<_> = sagas.map(|saga| saga.label()).collect();
-        if !self.client.link.edition.is_named {
-            names.push("the worker's client".into());
-        }
-        let subject = match &names[..] {
-            [] => return,
-            [only] => format!("{only} has no edition, so it keeps"),
-            [rest @ .., last] => {
-                format!("{} and {last} have no edition, so they keep", rest.join(", "))
-            }
-        };
-        tracing::info!("{subject} the older defaults: see \"Editions\" in the manual");
+        Ok(Poller::new(
+            self.client,
+            self.sagas,
+            self.concurrency,
+            self.grace,
+            self.remove_rows_after,
+        ))
     }
 
     fn check(&self) -> Result<(), String> {

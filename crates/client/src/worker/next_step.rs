@@ -100,7 +100,7 @@ impl<I> Saga<I> {
     /// saga.needs(price).external("charge", async |_, price| Ok(price * 100));
     /// ```
     ///
-    /// The step is refused if a branch has no output: pass [`Output::optional`] where that can
+    /// The step fails if a branch has no output: pass [`Output::optional`] where that can
     /// happen. The step's undo can [read](Context::output) the same outputs.
     pub fn needs<N: Outputs>(&mut self, outputs: N) -> NextStep<'_, I, N> {
         NextStep { saga: self, outputs, error: PhantomData }

@@ -1,7 +1,7 @@
 //! Removes the barrier's rows of a worker's steps, once the node says that their runs have ended.
 //! The rows hold the steps' outputs, and those often have personal data.
 
-use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use serde::Deserialize;
 use serde_json::json;
@@ -25,36 +25,23 @@ const PASSES_PER_PERIOD: u32 = 4;
 const PAUSE_BETWEEN_PASSES_MIN: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_FAILURE_MAX: Duration = Duration::from_secs(60);
 
-/// When a worker removes rows.
-#[derive(Clone, Copy)]
-pub(super) struct Removal {
-    /// The time since the end of a row's run.
-    pub after: Duration,
-    /// Whether the edition has chosen that time, and not the program.
-    pub is_default: bool,
-}
-
 #[derive(Deserialize)]
 struct EndedSteps {
     rows: Vec<RowKey>,
 }
 
-/// Works until the worker stops.
-pub(super) async fn keep_removing(worker: Arc<Poller>, removal: Removal) {
+/// Works until the worker stops. `after` is the time since the end of a row's run.
+pub(super) async fn keep_removing(worker: Arc<Poller>, after: Duration) {
     let functions = worker.sagas.iter().flat_map(|saga| saga.functions());
     let tables = functions.filter_map(|(_, functions)| functions.barrier_table.as_deref());
     let tables = BTreeMap::from_iter(tables.map(|table| (table.pool_id(), table)));
     let passes = async {
         loop {
-            let mut pause = (removal.after / PASSES_PER_PERIOD).max(PAUSE_BETWEEN_PASSES_MIN);
+            let mut pause = (after / PASSES_PER_PERIOD).max(PAUSE_BETWEEN_PASSES_MIN);
             for table in tables.values() {
-                match remove_ended(&worker, *table, removal).await {
-                    Ok(ControlFlow::Continue(())) => {}
-                    Ok(ControlFlow::Break(())) => return,
-                    Err(why) => {
-                        tracing::warn!(%why, "the barrier's old rows are not removed");
-                        pause = pause.min(PAUSE_AFTER_FAILURE_MAX);
-                    }
+                if let Err(why) = remove_ended(&worker, *table, after).await {
+                    tracing::warn!(%why, "the barrier's old rows are not removed");
+                    pause = pause.min(PAUSE_AFTER_FAILURE_MAX);
                 }
             }
             sleep(pause).await;
@@ -66,12 +53,12 @@ pub(super) async fn keep_removing(worker: Arc<Poller>, removal: Removal) {
     }
 }
 
-/// One pass over a table. It breaks if the node's retention is too short for the default time.
+/// One pass over a table.
 async fn remove_ended(
     worker: &Poller,
     table: &dyn BarrierTable,
-    Removal { after, is_default }: Removal,
-) -> Result<ControlFlow<()>, Failure> {
+    after: Duration,
+) -> Result<(), Failure> {
     let link = &worker.client.link;
     let path = format!("/v1/workers/{}/ended-steps", escape(&worker.sagas[0].resource));
     let sagas = Vec::from_iter(worker.sagas.iter().map(|saga| &saga.settings.name));
@@ -83,21 +70,11 @@ async fn remove_ended(
             let cut = rows[rows.len() - 1].gid.clone();
             rows.retain(|row| row.gid != cut);
         }
-        let Some(last) = rows.last() else { return Ok(ControlFlow::Continue(())) };
+        let Some(last) = rows.last() else { return Ok(()) };
         last_gid = last.gid.clone();
         let query = json!({ "sagas": sagas, "ended_for_ms": whole_ms(after), "rows": rows });
         let call = link.post_slow_once(path.clone(), json(&query)).await;
-        let ended = match link.parsed::<EndedSteps>(call) {
-            Err(why) if is_default && why.problem().is_some_and(|it| it.code == "bad_time") => {
-                tracing::info!(
-                    %why,
-                    "the barrier's old rows stay, because the node's `retention_ms` is too short \
-                     for the default: give the worker a shorter `remove_barrier_rows_after`"
-                );
-                return Ok(ControlFlow::Break(()));
-            }
-            ended => ended?,
-        };
+        let ended: EndedSteps = link.parsed(call)?;
         if !ended.rows.is_empty() {
             table.remove(ended.rows).await?;
         }

@@ -24,7 +24,7 @@ use super::{
     declaration::Declaration,
     failure::exception,
     held::HeldCalls,
-    old_rows::{self, Removal},
+    old_rows,
     protocol::{NewerFields, WorkerCall, WorkerOrders, WorkerOutcome, WorkerPoll, WorkerResult},
 };
 use crate::{
@@ -69,7 +69,7 @@ pub(super) struct Poller {
     /// The user's client.
     pub client: Handfast,
     pub grace: Option<Duration>,
-    removal: Option<Removal>,
+    remove_rows_after: Option<Duration>,
     phase: watch::Sender<Phase>,
     /// Only the worker's thread may use it.
     own_link: Link,
@@ -88,7 +88,7 @@ impl Poller {
         sagas: Vec<Arc<Declaration>>,
         concurrency: usize,
         grace: Option<Duration>,
-        removal: Option<Removal>,
+        remove_rows_after: Option<Duration>,
     ) -> Self {
         let transport = client.link.transport.with_own_connections();
         Self {
@@ -98,7 +98,7 @@ impl Poller {
             own_link: Link { transport, ..client.link.clone() },
             client,
             grace,
-            removal,
+            remove_rows_after,
             phase: watch::Sender::new(Phase::Taking),
             runtime: Handle::current(),
             is_node_away: false.into(),
@@ -134,9 +134,9 @@ impl Poller {
 
     /// Works until the worker has stopped, or cannot go on.
     pub async fn work(self: &Arc<Self>) -> Result<(), WorkerError> {
-        if let Some(removal) = self.removal {
+        if let Some(after) = self.remove_rows_after {
             // The pools of the steps' databases belong to that runtime.
-            self.runtime.spawn(old_rows::keep_removing(Arc::clone(self), removal));
+            self.runtime.spawn(old_rows::keep_removing(Arc::clone(self), after));
         }
         let mut has_lost_runtime = false;
         let ended = tokio::select! {

@@ -83,6 +83,8 @@ pub(super) struct WorkerCall {
     pub lease: String,
     pub gid: String,
     pub branch: String,
+    /// The function's idempotency key. A node of 0.6.0 sends none.
+    pub key: Option<String>,
     pub saga: String,
     pub version: u32,
     pub step: String,

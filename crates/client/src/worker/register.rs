@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use hyper::Method;
+use hyper::{Method, header::HeaderValue};
 use serde::Deserialize;
 
 use super::{WorkerError, declaration::Declaration, polls::Poller, protocol::WorkerOrders};
@@ -15,7 +15,7 @@ use crate::{
         backoff::Backoff,
         link::{escape, json},
     },
-    wire::{Definition, ListFilter, SagaLine, TransactionPage},
+    wire::{Definition, ListFilter, SagaLine, TransactionPage, header},
 };
 
 /// Ends the error for a stored version with other content. Raising the version does not help if
@@ -27,7 +27,10 @@ const KEEP_OLD_VERSION: &str = ". Make the change in a new version, and keep thi
 /// Checks the sagas against the node, installs the barrier, and stores the missing definitions and
 /// the changed limits. It stores nothing unless all checks pass.
 pub(super) async fn register(worker: &Poller) -> Result<(), WorkerError> {
-    let hf = &worker.client;
+    let mut hf = worker.client.clone();
+    // With this header, a version that was stored without an edition matches, and keeps its keys.
+    hf.link.headers.insert(header::KEYS, HeaderValue::from_static("node"));
+    let hf = &hf;
     let definitions: Result<Vec<_>, _> = worker.sagas.iter().map(|it| it.definition()).collect();
     let definitions = definitions?;
 

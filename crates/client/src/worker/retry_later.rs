@@ -29,7 +29,7 @@ pub struct RetryLater {
 struct Delay(Duration);
 
 impl RetryLater {
-    /// The node waits at least 100 ms, and at most 5 minutes.
+    /// The node waits at least 100 ms, and at most until the run's deadline.
     pub fn new(after: Duration) -> Self {
         Self { message: "not now".into(), delay: Delay(after) }
     }

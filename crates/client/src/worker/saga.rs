@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     Error, Value,
+    edition::EDITION,
     transactions::start,
     wire::{
         Branch, BranchKind, Definition, Labels, OnExhausted, ReleaseLocks, SagaDefinition,
@@ -40,6 +41,7 @@ impl<I> Saga<I> {
         let mut settings = Definition::default();
         settings.name = name.into();
         settings.version = version;
+        settings.edition = Some(EDITION);
         let declaration = Declaration { settings, resource: WORKERS.into(), branches: Vec::new() };
         Self {
             declaration: declaration.into(),
@@ -49,10 +51,7 @@ impl<I> Saga<I> {
         }
     }
 
-    /// Chooses the safe defaults of a year; the only edition is 2027. A step that has used up its
-    /// retries then [pauses](Self::on_exhausted), its [key](Context::key) is a UUID, and the node
-    /// refuses expressions whose meaning it would have to guess. It is a part of the definition, so
-    /// a saga that is stored without it needs a new version.
+    /// Has no effect: the only edition is 2027, which is the default. Any other is refused.
     #[must_use]
     pub fn edition(mut self, year: u16) -> Self {
         self.settings().edition = Some(year);
@@ -67,7 +66,7 @@ impl<I> Saga<I> {
     }
 
     /// A JSON Schema, by which the node rejects a bad input at the start of a run. Without one, an
-    /// input that is no `I` is refused by the first function.
+    /// input that is no `I` pauses the run at its first function.
     #[must_use]
     pub fn input_schema(mut self, schema: impl Into<Value>) -> Self {
         self.settings().input = Some(schema.into());
@@ -132,8 +131,8 @@ impl<I> Saga<I> {
         self
     }
 
-    /// What happens when a step has used up its retries. By default the run pauses if the saga has
-    /// an [edition](Self::edition), and otherwise aborts.
+    /// What happens when a step has used up its retries. By default, the run pauses. With
+    /// `Abort`, a value that does not fit its type is a refusal.
     #[must_use]
     pub fn on_exhausted(mut self, what: OnExhausted) -> Self {
         self.settings().defaults.get_or_insert_default().on_exhausted = Some(what);
@@ -173,20 +172,18 @@ impl<I> Saga<I> {
         Self { start_delay_ms: Some(whole_ms(delay)), ..self.clone() }
     }
 
-    /// As [`full_definition`](Self::full_definition), for a saga without a queue or an
-    /// edition.
+    /// As [`full_definition`](Self::full_definition), for a saga without a queue.
     ///
     /// # Errors
-    /// [`Error::Setup`]: the declaration has a mistake, a queue or an edition.
+    /// [`Error::Setup`]: the declaration has a mistake, or a queue.
     pub fn definition(&self) -> Result<SagaDefinition, Error> {
         let definition = self.full_definition()?;
-        let option = match (&definition.queue, definition.edition) {
-            (None, None) => return Ok(definition.into()),
-            (Some(_), _) => "a queue",
-            (None, Some(_)) => "an edition",
-        };
+        if definition.queue.is_none() {
+            // It loses the edition, but a worker still matches a version that is stored like this.
+            return Ok(definition.into());
+        }
         Err(Error::Setup(format!(
-            "saga {} has {option}, which `SagaDefinition` cannot hold: use `full_definition`",
+            "saga {} has a queue, which `SagaDefinition` cannot hold: use `full_definition`",
             self.declaration.label()
         )))
     }
@@ -357,7 +354,7 @@ where
     Function::new(function, |function, attempt| {
         Box::pin(async move {
             let output = function(Context::read(&attempt)?).await?;
-            Ok(attempt.write_output(&output).unwrap_or_else(|why| attempt.omit_output(&why)))
+            Ok(attempt.write_external_output(&output))
         })
     })
 }

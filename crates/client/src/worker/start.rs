@@ -3,17 +3,22 @@
 use std::time::Duration;
 
 use hyper::Method;
+use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
 use super::{Data, Saga};
 use crate::{
     Error, Handfast, NotDone, Open, Outcome, Transaction, Value,
     client::REUSED,
-    connection::{backoff::Backoff, http::Call, link::escape},
+    connection::{
+        backoff::Backoff,
+        http::Call,
+        link::{escape, json},
+    },
     join::Callee,
-    transactions::saga::{body_with_gid, with_client_labels},
+    transactions::saga::with_client_labels,
     transactions::{block::or_unknown, start},
-    wire::{Branch, RunRequest, Wait},
+    wire::{Branch, RawJson, RunRequest, Wait},
 };
 
 /// How long the node may hold back its response to a start that waits.
@@ -60,12 +65,13 @@ impl<I: Data> Saga<I> {
         input: &I,
     ) -> Result<Outcome, Error> {
         let run = self.request(gid.into(), input)?;
-        begin(hf, &self.declaration.settings.name, run).await
+        begin(hf, &self.declaration.settings.name, run, input).await
     }
 
     /// As [`run`](Self::run), but returns as soon as the node has the run, which
-    /// [`Unknown::is_running`](crate::Unknown::is_running) tells. The run survives the rollback of
-    /// a block around it, unlike that of [`start_in`](Self::start_in).
+    /// [`Unknown::is_running`](crate::Unknown::is_running) tells. Inside a block, use
+    /// [`start_in`](Self::start_in): there this fails, except
+    /// [`outside_transaction`](crate::outside_transaction).
     ///
     /// # Errors
     /// The run did not start, so nothing of it can happen.
@@ -77,7 +83,7 @@ impl<I: Data> Saga<I> {
     ) -> Result<Outcome, Error> {
         let mut run = self.request(gid.into(), input)?;
         run.wait = Some(Wait::None);
-        begin(hf, &self.declaration.settings.name, run).await
+        begin(hf, &self.declaration.settings.name, run, input).await
     }
 
     /// Starts a run if and only if the open transaction commits. The run appears shortly after.
@@ -128,9 +134,15 @@ impl<I: Data> Saga<I> {
 }
 
 /// A repeated start may reach the code of another version, and must still find its run.
-async fn begin(hf: &Handfast, saga: &str, mut run: RunRequest) -> Result<Outcome, Error> {
-    start::warn_if_in_block(saga);
-    let error = match send(hf, saga, &run).await {
+async fn begin(
+    hf: &Handfast,
+    saga: &str,
+    mut run: RunRequest,
+    input: &impl Data,
+) -> Result<Outcome, Error> {
+    start::check_not_in_block(saga)?;
+    let input = with_all_digits(input, &run.input.take().unwrap_or_default());
+    let error = match send(hf, saga, &run, &input).await {
         Err(error) => error,
         outcome => return outcome,
     };
@@ -149,19 +161,42 @@ async fn begin(hf: &Handfast, saga: &str, mut run: RunRequest) -> Result<Outcome
         return Err(error);
     }
     run.version = version;
-    send(hf, saga, &run).await
+    send(hf, saga, &run, &input).await
 }
 
-async fn send(hf: &Handfast, saga: &str, run: &RunRequest) -> Result<Outcome, Error> {
+/// The input as it is sent. Its `tree` has rounded the numbers of a [`RawJson`] in it.
+fn with_all_digits(input: &impl Data, tree: &Value) -> RawJson {
+    // An `f32` has other digits in a tree, and a repeated start must send those that 0.6.0 sent.
+    let text =
+        RawJson::of(input).ok().filter(|text| text.read::<Value>().is_ok_and(|it| it == *tree));
+    text.unwrap_or_else(|| RawJson::of(tree).expect("a JSON value is JSON"))
+}
+
+/// The body of a start. `run` has neither a gid nor an input.
+#[derive(Serialize)]
+struct StartBody<'r> {
+    gid: String,
+    input: &'r RawJson,
+    #[serde(flatten)]
+    run: &'r RunRequest,
+}
+
+async fn send(
+    hf: &Handfast,
+    saga: &str,
+    run: &RunRequest,
+    input: &RawJson,
+) -> Result<Outcome, Error> {
     let waits = run.wait.is_none();
     let within = if waits { RESPONSE_WITHIN } else { Duration::ZERO };
     let path = format!("/v1/sagas/{}:run", escape(saga));
-    let run = with_client_labels(hf, run)?;
+    let mut run = with_client_labels(hf, run)?;
+    let given_gid = run.gid.take();
     let post = |gid| {
-        let body = Some(body_with_gid(&run, gid));
+        let body = Some(json(&StartBody { gid, input, run: &run }));
         hf.link.call_within(Method::POST, path.clone(), body, within)
     };
-    let (gid, mut call) = hf.send_named(run.gid.as_deref(), false, post).await;
+    let (gid, mut call) = hf.send_named(given_gid.as_deref(), false, post).await;
     let mut backoff = Backoff::polling();
     loop {
         let is_final = !waits || is_final_response(hf, &call);

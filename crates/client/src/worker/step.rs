@@ -8,7 +8,7 @@ use super::{
     Connection, Context, Data, Database, Failure, Output, SendFunction, database,
     declaration::{Declaration, DeclaredBranch, Function, Need, StepFunctions},
 };
-use crate::wire::{Branch, Isolation, OnExhausted, Require, Retry, whole_ms};
+use crate::wire::{Branch, Compensation, Isolation, OnExhausted, Require, Retry, whole_ms};
 
 /// The kinds of [`Step`], which decide the arguments of its undo.
 pub mod kind {
@@ -71,7 +71,8 @@ impl<I: Data, O: Data, T> Step<'_, I, O, kind::External, T> {
     ///
     /// It runs whenever the step may have begun, also after a refusal. It gets `None` if no attempt
     /// has returned, or the output is null in JSON. It must then look for the effect by the
-    /// [key](Context::key), and succeed if there is none.
+    /// [key](Context::key), and succeed if there is none. If the output was too long or had no
+    /// JSON, the undo is not called, and is stuck.
     pub fn undo<F, R>(self, function: F) -> Self
     where
         F: FnOnce(Context<I>, Option<O>) -> R + Clone + Send + Sync + 'static,
@@ -179,6 +180,13 @@ impl<I, O, K, T> Step<'_, I, O, K, T> {
     /// What happens when this step has used up its retries, in place of the saga's choice.
     pub fn on_exhausted(self, what: OnExhausted) -> Self {
         self.functions.on_exhausted = Some(what);
+        self
+    }
+
+    /// Says why the step has no undo: `Easy` if there is nothing to undo, or `None` if it cannot be
+    /// undone. The node refuses a step with neither if a later branch can fail.
+    pub fn compensation(self, compensation: Compensation) -> Self {
+        self.branch.compensation = Some(compensation);
         self
     }
 

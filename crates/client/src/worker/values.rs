@@ -88,7 +88,7 @@ fn without_marks(json: &str) -> Result<&str, String> {
 }
 
 /// Whether the output, or one of its items, is left out.
-pub(super) fn is_omitted(json: &str) -> bool {
+fn is_omitted(json: &str) -> bool {
     marked_tree(json, OMITTED_KEY).is_some_and(|tree| has_omitted_part(&tree))
 }
 

@@ -45,6 +45,37 @@ fn a_serialization_failure_is_retried_and_has_one_effect() {
 }
 
 #[test]
+fn a_refusal_after_a_swallowed_serialization_failure_is_retried() {
+    let Some((bed, hf)) = beds::sqlx_postgres("isolation").zip(node()) else { return };
+    let outcome = play(&hf, async |saga| {
+        let pool = PgPool::connect(&bed.url).await.unwrap();
+        let other = pool.clone();
+        saga.transaction("add", &pool, async move |cx, db| {
+            if cx.attempt() == 1 {
+                query("UPDATE account SET v = v + 10").execute(&other).await?;
+            }
+            query(ADD).execute(db).await.map(drop).map_err(|_| Failure::refusal("no credit"))
+        })
+        .isolation(Isolation::RepeatableRead)
+        .retry(Retry { attempts: Some(10), first_ms: Some(10), ..ONCE });
+    });
+    assert!(outcome.is_committed(), "{outcome:?}");
+    assert_eq!(bed.balance(), 11);
+}
+
+#[test]
+fn a_refusal_after_a_violated_constraint_stands() {
+    let Some((bed, hf)) = beds::sqlx_postgres("isolation").zip(node()) else { return };
+    let outcome = play(&hf, async |saga| {
+        saga.transaction("add", &PgPool::connect(&bed.url).await.unwrap(), async |_, db| {
+            let cleared = query("UPDATE account SET v = NULL").execute(db).await;
+            cleared.map(drop).map_err(|_| Failure::refusal("no credit"))
+        });
+    });
+    assert!(outcome.is_aborted(), "{outcome:?}");
+}
+
+#[test]
 fn a_level_in_mysql_lasts_for_one_step() {
     let Some((bed, hf)) = beds::sqlx_mysql("isolation").zip(node()) else { return };
     let outcome = play(&hf, async |saga| {
@@ -60,7 +91,7 @@ fn a_level_in_mysql_lasts_for_one_step() {
                 Ok(after - before)
             });
             if name == "committed" {
-                step.isolation(Isolation::ReadCommitted);
+                step.isolation(Isolation::ReadCommitted).compensation(Compensation::None);
             }
         }
     });

@@ -10,7 +10,7 @@ use std::{
 use handfast_client::{
     Error, Handfast, Outcome, Retry,
     barrier::{self, Dialect},
-    wire::{Branch, OnExhausted},
+    wire::{Branch, Compensation, OnExhausted},
     worker::{Context, Data, Failure, Output, PostgresPool, Saga, WorkerError},
 };
 use serde::{Deserialize, Serialize};
@@ -71,11 +71,13 @@ async fn outputs_keep_their_types_in_lists_later_steps_and_the_outcome() {
     let Some(hf) = node() else { return };
     let mut saga = Saga::<Order>::new(&name(), 1);
     let double = async |cx: Context<Order>| Ok(2 * cx.item::<u64>()?);
-    let prices = saga.external("price", double).for_each("input.lines").output();
-    let gift = saga.external("gift", async |_| Ok(1_u8)).only_if("size(input.lines) > 5").output();
+    let prices = saga.external("price", double).compensation(Compensation::Easy);
+    let prices = prices.for_each("input.lines").output();
+    let gift = saga.external("gift", async |_| Ok(1_u8)).compensation(Compensation::Easy);
+    let gift = gift.only_if("size(input.lines) > 5").output();
     let receipt = saga.external("charge", async move |cx| {
         assert_eq!(cx.output(gift.optional())?, None);
-        assert!(cx.output(gift).unwrap_err().is_refusal());
+        assert!(!cx.output(gift).unwrap_err().is_refusal());
         assert!(!cx.output(Output::<u8>::named("other")).unwrap_err().is_refusal());
         let cents = u128::from(cx.output(prices)?.iter().sum::<u64>()) + (1 << 80);
         Ok(Receipt { cents, note: cx.input.note })
@@ -107,7 +109,7 @@ async fn a_panic_is_a_failure_with_the_name_of_its_function() {
     }
     let Some(hf) = node() else { return };
     let mut saga = Saga::new(&name(), 1);
-    saga.external("ship", print_label).retry(ONCE);
+    saga.external("ship", print_label).retry(ONCE).on_exhausted(OnExhausted::Abort);
     let Outcome::Aborted(abort) = play(&hf, &saga).await else { panic!("it has not aborted") };
     let failures = hf.get_detailed(&abort.transaction.gid).await.unwrap().extra.step_failures;
     let shown = json!(failures).to_string();
@@ -136,8 +138,8 @@ async fn an_input_type_that_is_changed_during_a_run_pauses_it_until_the_fix() {
         currency: String,
     }
     fn declare<I: Data>(name: &str) -> Saga<I> {
-        let mut saga = Saga::new(name, 1).on_exhausted(OnExhausted::Pause);
-        saga.external("reserve", async |_| Ok(()));
+        let mut saga = Saga::new(name, 1);
+        saga.external("reserve", async |_| Ok(())).compensation(Compensation::Easy).retry(ONCE);
         saga.wait::<u8>("paid", "paid", Duration::from_hours(1));
         saga.external("ship", async |_| Ok(())).retry(ONCE);
         saga
@@ -157,7 +159,9 @@ async fn an_input_type_that_is_changed_during_a_run_pauses_it_until_the_fix() {
     let outcome = saga.run(&hf, gid.as_str(), &order()).await.unwrap();
     let Outcome::Unknown(paused) = outcome else { panic!("{outcome:?}") };
     assert!(paused.why.contains("missing field `currency`"), "{}", paused.why);
-    assert!(saga.run(&hf, None, &order()).await.unwrap().is_aborted(), "the first step refuses");
+    let Outcome::Unknown(at_first) = saga.run(&hf, None, &order()).await.unwrap() else { panic!() };
+    assert_eq!(at_first.paused_step().unwrap().name, "reserve");
+    assert!(hf.abort(&at_first.gid, "it is not needed").await.unwrap().is_aborted());
     worker.stop().await.unwrap();
 
     let worker = hf.worker().saga(&saga).start().await.unwrap();
@@ -192,6 +196,7 @@ async fn a_function_is_dropped_at_its_timeout_and_before_its_undo() {
     })
     .undo(async move |_, output| Ok(undos.send((output, in_use.try_lock().is_ok()))?))
     .timeout(Duration::from_millis(100))
+    .on_exhausted(OnExhausted::Abort)
     .retry(ONCE);
     assert!(play(&hf, &saga).await.is_aborted());
     assert_eq!(seen.try_recv(), Ok((None, true)));
@@ -286,9 +291,10 @@ async fn an_output_whose_type_has_changed_cancels_no_run_that_pauses() {
         let saga = Saga::<Order>::new(&name(), 1);
         let mut saga = match on_exhausted {
             Some(_) => saga.on_exhausted(OnExhausted::Pause),
-            None => saga.edition(2027),
+            None => saga,
         };
-        let price = saga.external("price", async |_| Ok(ChangedType(String::new()))).output();
+        let price = saga.external("price", async |_| Ok(ChangedType(String::new())));
+        let price = price.compensation(Compensation::Easy).output();
         let charge = saga.external("charge", async |_| Ok(())).needs(price).retry(ONCE);
         if let Some(what) = on_exhausted {
             charge.on_exhausted(what);
@@ -302,7 +308,7 @@ async fn an_output_whose_type_has_changed_cancels_no_run_that_pauses() {
             continue;
         }
         let Outcome::Unknown(paused) = outcome else { panic!("{outcome:?}") };
-        assert!(paused.why.contains("output that the step `price`"), "{}", paused.why);
+        assert!(paused.why.contains("output of `price` does not fit"), "{}", paused.why);
         assert!(hf.abort(&paused.gid, "the test is over").await.unwrap().is_aborted());
     }
 }

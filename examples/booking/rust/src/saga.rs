@@ -30,10 +30,7 @@ pub fn declare(pool: &PgPool, provider: CardProvider) -> Saga<Booking> {
         .label("customer", "{{input.customer}}")
         .deadline(Duration::from_hours(24));
 
-    let price = saga
-        .transaction("quote", pool, quote)
-        .with(|branch| Branch { compensation: Some(Compensation::Easy), ..branch })
-        .output();
+    let price = saga.transaction("quote", pool, quote).compensation(Compensation::Easy).output();
 
     let refunds = provider.clone();
     let charge = saga

@@ -70,7 +70,7 @@ impl Case {
         if let Some(ledger) = &ledger {
             node.arg(["--resource", &format!("ledger={}", ledger.url())]);
         }
-        let hf = Handfast::builder(&node.url).build().map_err(said)?;
+        let hf = Handfast::builder(&node.url).literal_strings(false).build().map_err(said)?;
         Ok(Self { shape, stop, node, service, ledger, hf, _directory: directory })
     }
 

@@ -18,6 +18,7 @@ use crate::{
         link::{escape, json},
     },
     join::CallRefusal,
+    transactions::newest_try::Tries,
     transactions::outcome::put_out,
     wire::{self, Branch, BranchKind, BranchState},
 };
@@ -144,7 +145,7 @@ impl Adding<'_> {
             if !backoff.wait().await {
                 break;
             }
-            match handfast.outcome(gid).await {
+            match handfast.newest_outcome(gid, &mut gid.to_string(), Tries::Restarts).await {
                 Ok(outcome) => {
                     // The transaction's deadline ends a wait, so only a silent node ends this one.
                     if outcome.transaction().is_some_and(|t| !t.waiting.is_empty()) {

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use axum::http::Method;
 use futures_util::future::LocalBoxFuture;
-use handfast_client::{Call, Message, session, template};
+use handfast_client::{
+    Call, Handfast, Message, outside_transaction, session, template, wire::RunSaga,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Executor, raw_sql};
@@ -46,6 +48,9 @@ pub struct Action {
     body: Value,
     times: Option<u32>,
     report: Option<bool>,
+    saga: String,
+    gid: Option<String>,
+    outside: bool,
 }
 
 /// Runs deliveries and calls whose errors are in no report.
@@ -56,6 +61,18 @@ pub async fn run_unreported(actions: &[Action], tx: Tx<'_>) {
 }
 
 impl Action {
+    pub fn is_start(&self) -> bool {
+        self.verb == "start_saga"
+    }
+
+    /// Starts a saga through the client itself.
+    pub async fn start(&self, hf: &Handfast, report: &mut Report) {
+        let (sagas, run) = (hf.sagas(), RunSaga { gid: self.gid.clone(), ..RunSaga::default() });
+        let start = sagas.start(&self.saga, &run);
+        let result = if self.outside { outside_transaction(start).await } else { start.await };
+        report.raised.extend(result.err().map(|_| self.id.clone()));
+    }
+
     /// Runs it, and notes its id in `raised` if it fails.
     pub fn run<'a, C>(
         &'a self,

@@ -41,7 +41,8 @@ pub async fn session(hf: &Handfast, pools: &Pools, command: &Command) -> Result<
     let block = async |open: &Open| {
         runs.update(|runs| runs + 1);
         let mut of_this_run = Report::default();
-        let ended = block(Tx::Opener(open), pools, command, (&mut of_this_run, &cancel)).await;
+        let ended =
+            block(Tx::Opener(open), (hf, pools), command, (&mut of_this_run, &cancel)).await;
         report.replace(of_this_run);
         ended
     };
@@ -63,11 +64,11 @@ pub async fn session(hf: &Handfast, pools: &Pools, command: &Command) -> Result<
 
 pub async fn joined(
     tx: &Callee,
-    pools: &Pools,
+    (hf, pools): (&Handfast, &Pools),
     (headers, command): (&HeaderMap, &Command),
+    mut report: Report,
 ) -> Result<(StatusCode, Value)> {
-    let mut report = Report::default();
-    let ended = block(Tx::Callee(tx), pools, command, (&mut report, &Notify::new())).await;
+    let ended = block(Tx::Callee(tx), (hf, pools), command, (&mut report, &Notify::new())).await;
     ended.inspect_err(|error| tx.note_error(&**error))?;
     let mut body = json!(report);
     body["traceparent"] = json!(headers.get("traceparent").and_then(|value| value.to_str().ok()));
@@ -76,7 +77,7 @@ pub async fn joined(
 
 async fn block(
     tx: Tx<'_>,
-    pools: &Pools,
+    (hf, pools): (&Handfast, &Pools),
     command: &Command,
     (report, cancel): (&mut Report, &Notify),
 ) -> Result<()> {
@@ -110,6 +111,7 @@ async fn block(
     for action in &command.actions {
         let join = action.join.as_deref().unwrap_or_default();
         match (postgres.get_mut(join), mysql.get_mut(join)) {
+            _ if action.is_start() => action.start(hf, report).await,
             (Some(db), _) => action.run::<PgConnection>(tx, db, report).await,
             (_, Some(db)) => action.run::<MySqlConnection>(tx, db, report).await,
             _ => action.run_alone(tx, report).await,

@@ -9,7 +9,10 @@ use handfast_client::wire::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::{Result, actions::Action, http, sagas::SagaFields, with_commit::OutboxRequest};
+use crate::{
+    Result, actions::Action, http, sagas::SagaFields, service::KeyOptions,
+    with_commit::OutboxRequest,
+};
 
 /// The fields of all commands, and of the body of `POST /joined`; each has some of them.
 #[derive(Default, Deserialize)]
@@ -44,7 +47,7 @@ pub struct Command {
     pub resource: String,
     #[serde(rename = "type")]
     pub message_type: String,
-    pub data: Value,
+    pub data: RawJson,
     pub ttl_ms: u64,
     pub wait_ms: u64,
     pub until_lost: bool,
@@ -55,6 +58,7 @@ pub struct Command {
     pub fail_once: bool,
     pub until: u64,
     pub secret: String,
+    pub keys: Option<KeyOptions>,
     pub branch: String,
     pub definition: FlowDefinition,
     pub start: Option<GroupStart>,

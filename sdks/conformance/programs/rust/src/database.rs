@@ -25,12 +25,19 @@ macro_rules! either {
 }
 pub(crate) use either;
 
-/// Runs statements on a connection, and returns from the function at the first error.
+/// Runs statements on a connection. At the first error, it returns from the function, unless it is
+/// told to swallow errors.
 macro_rules! execute {
     ($connection:expr, $statements:expr) => {
+        execute!($connection, $statements, false)
+    };
+    ($connection:expr, $statements:expr, $swallow:expr) => {
         for statement in $statements {
             let statement = sqlx::raw_sql(sqlx::AssertSqlSafe(statement.to_string()));
-            sqlx::Executor::execute(&mut *$connection, statement).await?;
+            let done = sqlx::Executor::execute(&mut *$connection, statement).await;
+            if !$swallow {
+                done?;
+            }
         }
     };
 }

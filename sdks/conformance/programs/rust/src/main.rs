@@ -47,12 +47,8 @@ struct ClientOptions {
 }
 
 impl ClientOptions {
-    /// An option that the command does not name is left to the edition.
     fn client(&self) -> Result<Handfast> {
         let mut hf = Handfast::builder(&env::var("HANDFAST_URL")?).fail_fast(self.fail_fast);
-        if let Some(year) = env::var("HANDFAST_TEST_EDITION").ok().filter(|it| !it.is_empty()) {
-            hf = hf.edition(year.parse()?);
-        }
         if let Some(are_literal) = self.literal {
             hf = hf.literal_strings(are_literal);
         }

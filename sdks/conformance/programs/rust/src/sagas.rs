@@ -5,18 +5,17 @@ use std::time::Duration;
 use axum::http::{HeaderMap, Method};
 use handfast_client::{
     Handfast, Outcome, Retry,
-    wire::{Branch, OnExhausted, StepLimit, duration_ms},
+    wire::{Branch, Compensation, OnExhausted, StepLimit, duration_ms},
     worker::{Context, Failure, Output, RetryLater, Saga, Step, Worker},
 };
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer, ser::Error as _};
 use serde_json::{Value, json};
-use sqlx::{AssertSqlSafe, Executor, raw_sql};
 
 use crate::{
     Result,
     command::Command,
-    database::{Pools, either},
+    database::{Pools, either, execute},
     http,
     transactions::told,
     with_commit,
@@ -57,6 +56,7 @@ struct FunctionFields {
     concurrency: Option<usize>,
     #[serde(default)]
     limit: StepLimit,
+    compensation: Option<Compensation>,
     on_exhausted: Option<OnExhausted>,
 }
 
@@ -81,6 +81,7 @@ struct Hook {
 #[serde(default)]
 struct HookResponse {
     sql: Vec<String>,
+    swallow: bool,
     block_ms: u64,
     hang: Option<String>,
     exit: bool,
@@ -90,7 +91,25 @@ struct HookResponse {
     retry_later_ms: Option<u64>,
     refuse: Option<Value>,
     fail: bool,
+    bad_output: bool,
     output: Value,
+}
+
+/// The output of a function. `None` has no JSON.
+#[derive(Deserialize)]
+#[serde(from = "Value")]
+struct HookOutput(Option<Value>);
+
+impl From<Value> for HookOutput {
+    fn from(value: Value) -> Self {
+        Self(Some(value))
+    }
+}
+
+impl Serialize for HookOutput {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.as_ref().ok_or_else(|| S::Error::custom("it has no JSON"))?.serialize(serializer)
+    }
 }
 
 #[derive(Deserialize)]
@@ -107,12 +126,7 @@ pub async fn run(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Stri
     }
     let (gid, input) = (command.gid.as_deref(), command.input.clone().unwrap_or_default());
     let result = match command.op.as_str() {
-        "code_definition"
-            if command.sagas[0].queue.is_some() || command.sagas[0].edition.is_some() =>
-        {
-            json!({ "definition": sagas[0].full_definition()? })
-        }
-        "code_definition" => json!({ "definition": sagas[0].definition()? }),
+        "code_definition" => json!({ "definition": sagas[0].full_definition()? }),
         "code_start" => match sagas[0].start(hf, gid, &Order::deserialize(input)?).await? {
             Outcome::Unknown(run) if run.is_running() => json!({ "started": run.gid }),
             other => return told(&other),
@@ -196,7 +210,11 @@ fn add_external(saga: &mut Saga<Order>, fields: &FunctionFields, hook: Hook) -> 
     let step = with_options(step, fields, &hook)?;
     if fields.undo {
         step.undo(async move |cx, output| {
-            hook.ask(&cx, Some(output.unwrap_or_default())).await?.obey(&cx).await.map(drop)
+            hook.ask(&cx, Some(output.and_then(|it| it.0).unwrap_or_default()))
+                .await?
+                .obey(&cx)
+                .await
+                .map(drop)
         });
     }
     Ok(())
@@ -206,9 +224,7 @@ fn add_external(saga: &mut Saga<Order>, fields: &FunctionFields, hook: Hook) -> 
 macro_rules! in_transaction {
     ($hook:expr, $cx:expr, $db:expr, $output:expr) => {{
         let response = $hook.ask(&$cx, $output).await?;
-        for statement in response.sql.clone() {
-            Executor::execute(&mut *$db, raw_sql(AssertSqlSafe(statement))).await?;
-        }
+        execute!($db, &response.sql, response.swallow);
         response.obey(&$cx).await
     }};
 }
@@ -230,8 +246,8 @@ fn add_transaction(
             });
             let step = with_options(step, fields, &hook)?;
             if fields.undo {
-                step.undo(async move |cx, db, output| {
-                    in_transaction!(hook, cx, db, Some(output)).map(drop)
+                step.undo(async move |cx, db, output: HookOutput| {
+                    in_transaction!(hook, cx, db, output.0).map(drop)
                 });
             }
         }
@@ -275,6 +291,9 @@ fn with_options<'s, O, K>(
     if let Some(what) = fields.on_exhausted {
         step = step.on_exhausted(what);
     }
+    if let Some(compensation) = fields.compensation {
+        step = step.compensation(compensation);
+    }
     Ok(step)
 }
 
@@ -287,7 +306,7 @@ impl Hook {
     ) -> Result<HookResponse, Failure> {
         let mut given = json!({
             "version": self.version, "step": self.step, "call": "do",
-            "gid": cx.gid(), "key": cx.key(), "uuid_key": cx.uuid_key(),
+            "gid": cx.gid(), "key": cx.key(),
             "input": cx.input, "outputs": {},
         });
         for name in &self.needs {
@@ -304,7 +323,7 @@ impl Hook {
 }
 
 impl HookResponse {
-    async fn obey(self, cx: &Context<Order>) -> Result<Value, Failure> {
+    async fn obey(self, cx: &Context<Order>) -> Result<HookOutput, Failure> {
         // It blocks the only thread of the program's runtime.
         std::thread::sleep(Duration::from_millis(self.block_ms));
         if let Some(url) = &self.hang {
@@ -330,7 +349,7 @@ impl HookResponse {
         match (self.refuse, self.fail) {
             (Some(body), _) => Err(Failure::refusal(body)),
             (None, true) => Err("the scenario has asked for a failure".into()),
-            (None, false) => Ok(self.output),
+            (None, false) => Ok(HookOutput((!self.bad_output).then_some(self.output))),
         }
     }
 }

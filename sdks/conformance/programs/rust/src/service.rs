@@ -14,10 +14,10 @@ use futures_util::{StreamExt as _, stream};
 use handfast_client::{
     Handfast,
     barrier::{self, Accepted, Call, Settled, Verdict},
-    idempotency::{Idempotency, Node},
+    idempotency::{Idempotency, Node, Rule},
     join::{Callee, JoinLayer},
     signature::{Signed, Verifier},
-    wire::RawJson,
+    wire::{IfUnknown, RawJson},
 };
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -26,7 +26,7 @@ use tokio::{net::TcpListener, runtime::Handle};
 
 use crate::{
     Failure, Result,
-    actions::run_unreported,
+    actions::{Report, run_unreported},
     blocks::{self, Tx},
     command::Command,
     database::{Pool, Pools, either, execute},
@@ -36,8 +36,34 @@ use crate::{
 #[serde(default)]
 struct Body {
     sql: Vec<String>,
+    swallow: bool,
     refuse: bool,
+    fail: bool,
     output: RawJson,
+}
+
+/// The options of the layer for idempotency keys.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct KeyOptions {
+    caller: Vec<String>,
+    user: Option<String>,
+    if_unknown: Option<IfUnknown>,
+}
+
+impl KeyOptions {
+    fn layer(&self, hf: Handfast) -> Result<Idempotency<Node>> {
+        let mut layer = Idempotency::new(Node::new(hf, "conformance")).caller(&self.caller)?;
+        if let Some(name) = self.user.clone() {
+            layer = layer.user(move |head| Some(head.headers.get(&name)?.to_str().ok()?.into()));
+        }
+        if let Some(if_unknown) = self.if_unknown {
+            let (route, caller) = ("POST /keyed".into(), self.caller.clone());
+            layer = layer.rule(Rule { route, caller, if_unknown, ..Rule::default() })?;
+        }
+        layer.check()?;
+        Ok(layer)
+    }
 }
 
 /// The accepted calls with their bodies, by gid.
@@ -45,14 +71,17 @@ type Jobs = Arc<Mutex<HashMap<String, (Call, Bytes)>>>;
 
 pub async fn serve(hf: Handfast, pools: &Pools, command: &Command) -> Result<Value> {
     let pool = pools.with(&command.database, barrier::schema).await?;
+    let shared = KeyOptions { caller: vec!["nobody".into()], ..KeyOptions::default() };
+    let keys = command.keys.as_ref().unwrap_or(&shared).layer(hf.clone())?;
     let routes = Router::new()
         .route("/do", post(step))
         .route("/undo", post(step))
         .route("/ask", get(ask))
         .route("/later", post(accept))
-        .route("/jobs/{gid}", post(job).layer(Extension(hf.clone())))
+        .route("/jobs/{gid}", post(job))
         .route("/joined", post(joined).layer(JoinLayer::new(hf.clone())))
-        .route("/keyed", post(keyed).layer(Idempotency::new(Node::new(hf, "conformance"))))
+        .route("/keyed", post(keyed).layer(keys))
+        .layer(Extension(hf))
         .layer(Extension(pool))
         .layer(Extension(pools.clone()))
         .layer(Extension(Jobs::default()))
@@ -77,8 +106,8 @@ async fn step(
         let lock = body.sql.first().filter(|sql| sql.starts_with("LOCK")).cloned();
         execute!(tx, Vec::from_iter(lock));
         let settled = barrier::run(&call, &mut tx, async |db| -> Result<Verdict, Failed> {
-            execute!(db, body.sql);
-            Ok(verdict)
+            execute!(db, body.sql, body.swallow);
+            if body.fail { Err(Failed("the scenario has asked for a failure".into())) } else { Ok(verdict) }
         });
         let settled = settled.await?;
         tx.commit().await?;
@@ -130,13 +159,21 @@ async fn ask(Extension(pool): Extension<Pool>, call: Call, _: Signed) -> Result<
 
 async fn joined(
     tx: Callee,
+    Extension(hf): Extension<Handfast>,
     Extension(pools): Extension<Pools>,
     headers: HeaderMap,
     Json(mut command): Json<Command>,
 ) -> Result<Response, Failed> {
     let (streamed, late_tx) = (std::mem::take(&mut command.streamed), tx.clone());
-    // The future of the actions cannot be sent to another thread.
-    let run = move || Handle::current().block_on(blocks::joined(&tx, &pools, (&headers, &command)));
+    // The client knows only the handler's own task as the block.
+    let mut report = Report::default();
+    for start in Vec::from_iter(command.actions.extract_if(.., |action| action.is_start())) {
+        start.start(&hf, &mut report).await;
+    }
+    // The future of the other actions cannot be sent to another thread.
+    let run = move || {
+        Handle::current().block_on(blocks::joined(&tx, (&hf, &pools), (&headers, &command), report))
+    };
     let (status, body) = tokio::task::spawn_blocking(run).await?.map_err(Failed)?;
     if streamed.is_empty() {
         return Ok((status, Json(body)).into_response());

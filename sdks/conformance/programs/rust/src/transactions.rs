@@ -62,7 +62,7 @@ pub async fn waiting(hf: &Handfast, command: &Command) -> Result<String> {
 
 pub async fn outbox(hf: &Handfast, pools: &Pools, command: &Command) -> Result<String> {
     let pool = pools.with(&command.database, barrier::schema).await?;
-    let message = Message::new(&command.message_type, command.data.clone());
+    let message = Message::new(&command.message_type, command.data.read::<Value>()?);
     let message = transaction(hf, command).message("message", &command.resource, message);
     let open = match message.ask(&command.ask.resource, command.ask.call.as_str()).prepare().await {
         Ok(open) => open,
