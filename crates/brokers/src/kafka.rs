@@ -25,7 +25,8 @@ use self::{
     link::{Cluster, Link, failure, only},
 };
 use crate::{
-    Access, Broker, Consumer, Failure, Finding, FirstMessage, Outgoing, Pending, Settings, Start,
+    Access, Broker, Consumer, Failure, Finding, FirstMessage, Gap, Outgoing, Pending, Settings,
+    Start,
 };
 
 /// Kafka has no place for an id, so it travels in this header.
@@ -147,6 +148,26 @@ impl Broker for Kafka {
     ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>> {
         let begin = FirstMessage::After(end);
         Box::pin(consumer::subscribe(&self.cluster, from, name, begin, self.closed.subscribe()))
+    }
+
+    fn has_history<'a>(&'a self, from: &'a str) -> Pending<'a, Result<bool, Failure>> {
+        Box::pin(self.ask(move |link| async move { removed::has_history(&link, from).await }))
+    }
+
+    fn gap<'a>(
+        &'a self,
+        from: &'a str,
+        name: &'a str,
+    ) -> Pending<'a, Result<Option<Gap>, Failure>> {
+        Box::pin(self.ask(move |link| async move { removed::gap(&link, from, name).await }))
+    }
+
+    fn skip_removed<'a>(
+        &'a self,
+        from: &'a str,
+        name: &'a str,
+    ) -> Pending<'a, Result<(), Failure>> {
+        Box::pin(self.ask(move |link| async move { removed::skip(&link, from, name).await }))
     }
 
     fn create<'a>(&'a self, destination: &'a str) -> Pending<'a, Result<(), Failure>> {

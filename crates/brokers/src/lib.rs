@@ -96,6 +96,30 @@ pub trait Broker: Send + Sync {
         self.subscribe(from, name, Start::Newest)
     }
 
+    /// Whether a new consumer would get messages that earlier consumers may have had.
+    fn has_history<'a>(&'a self, _from: &'a str) -> Pending<'a, Result<bool, Failure>> {
+        Box::pin(async { Ok(false) })
+    }
+
+    /// Why a consumer that has subscribed before cannot go on where it was, if that is so.
+    fn gap<'a>(
+        &'a self,
+        _from: &'a str,
+        _name: &'a str,
+    ) -> Pending<'a, Result<Option<Gap>, Failure>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Moves a consumer past the messages that were [removed](Gap::Removed) before it read them.
+    /// Until then, [`Consumer::next`] fails there.
+    fn skip_removed<'a>(
+        &'a self,
+        _from: &'a str,
+        _name: &'a str,
+    ) -> Pending<'a, Result<(), Failure>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Creates a destination with safe settings, unless it exists. A node never calls this; it is
     /// for tests, benchmarks and examples.
     fn create<'a>(&'a self, destination: &'a str) -> Pending<'a, Result<(), Failure>>;
@@ -131,6 +155,18 @@ pub trait Consumer: Send {
     fn meter(&self) -> Option<Box<dyn Meter>> {
         None
     }
+}
+
+/// Why a consumer cannot go on where it was.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Gap {
+    /// The broker has removed messages that the consumer had not read.
+    Removed {
+        /// Their number, at most.
+        up_to: u64,
+    },
+    /// The broker no longer knows the consumer, which would begin anew.
+    Forgotten,
 }
 
 /// Asks the broker how far a consumer has come.

@@ -23,8 +23,8 @@ use tokio::time::timeout;
 
 use self::{consumer::Puller, link::Link, stream::Stream};
 use crate::{
-    Access, Broker, Consumer, Failure, Finding, FirstMessage, Outgoing, Pending, Settings, Start,
-    address::Address, tls,
+    Access, Broker, Consumer, Failure, Finding, FirstMessage, Gap, Outgoing, Pending, Settings,
+    Start, address::Address, tls,
 };
 
 const PORT: u16 = 4222;
@@ -150,6 +150,29 @@ impl Broker for Nats {
         end: &'a str,
     ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>> {
         Box::pin(self.in_time(self.pull(from, name, FirstMessage::After(end))))
+    }
+
+    fn has_history<'a>(&'a self, from: &'a str) -> Pending<'a, Result<bool, Failure>> {
+        Box::pin(self.in_time(async move {
+            message::check_subject(from, true)?;
+            let link = self.link().await?;
+            Stream::of(&link, from).await?.has_messages(&link, from).await
+        }))
+    }
+
+    fn gap<'a>(
+        &'a self,
+        from: &'a str,
+        name: &'a str,
+    ) -> Pending<'a, Result<Option<Gap>, Failure>> {
+        Box::pin(self.in_time(async move {
+            message::check_subject(from, true)?;
+            let link = self.link().await?;
+            let stream = Stream::of(&link, from).await?;
+            let what = format!("CONSUMER.INFO.{}.{}", stream.name, message::as_name(name));
+            let is_known = link.ask(&what, &serde_json::Value::Null).await?.is_some();
+            Ok((!is_known && stream.has_messages(&link, from).await?).then_some(Gap::Forgotten))
+        }))
     }
 
     fn create<'a>(&'a self, destination: &'a str) -> Pending<'a, Result<(), Failure>> {

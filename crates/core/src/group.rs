@@ -204,6 +204,7 @@ impl Step<'_> {
                 Err(refusal) => refusal,
             },
             Ask::Postpone { lease, reasons, after_ms } => self.postpone(lease, reasons, after_ms),
+            Ask::Wake { key } => self.wake(&key),
             Ask::Renew { lease } => self.renew(lease),
             Ask::Retry { key: Some(key) } => self.retry(&key),
             Ask::Retry { key: None } => self.retry_all(),
@@ -339,7 +340,7 @@ impl Step<'_> {
         let Some(group) = self.saved.group.clone() else { return Answer::NoSuchGroup };
         let retry = group.settings.retry;
         let failing = self.live.failing.entry(Arc::clone(key)).or_default();
-        failing.tries += 1;
+        (failing.tries, failing.is_postponed) = (failing.tries + 1, false);
         let tries = failing.tries;
         if tries < retry.attempts {
             let after_ms = retry.wait_ms(tries);
@@ -367,13 +368,20 @@ impl Step<'_> {
         after_ms: u64,
     ) -> Answer {
         let Some(lease) = self.saved.leases.get(&token) else { return Answer::LeaseLost };
+        let lease = Arc::clone(lease);
         for (key, reason) in reasons.into_iter().filter(|(key, _)| lease.events.contains_key(key)) {
+            self.give_back(token, Some(&key));
             let failing = self.live.failing.entry(key).or_default();
-            failing.tries = failing.tries.max(1);
+            failing.is_postponed = true;
             (failing.until, failing.reason) = (self.now.ms.saturating_add(after_ms), reason);
         }
-        self.give_back(token, None);
         Answer::TriesAgain { after_ms }
+    }
+
+    fn wake(&mut self, key: &EventKey) -> Answer {
+        let postponed = self.live.failing.get_mut(key).filter(|failing| failing.is_postponed);
+        let woken = postponed.map(|failing| failing.until = self.now.ms);
+        Answer::Resumed { keys: woken.is_some().into() }
     }
 
     /// The group goes on without the events of a key, from this one on.

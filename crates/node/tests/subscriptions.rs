@@ -5,7 +5,10 @@ mod brokers;
 mod events;
 mod loops;
 mod loss;
+mod order;
+mod retention;
 mod settings;
+mod start;
 mod tries;
 
 use std::{
@@ -23,7 +26,9 @@ use handfast_core::{
     vote::{Ack, Cause, Proof, Reply},
     work::Work,
 };
-use handfast_node::{Config, Node, config::ConfigError, context::Unlimited};
+use handfast_node::{
+    Config, Node, config::ConfigError, context::Unlimited, coordinator::OperatorCommand,
+};
 use handfast_participants::{
     Asked, Branch, Finding, InDoubt, LaterReply, Participant, Pending, Prepared, ServiceCall,
     refusal,
@@ -132,7 +137,35 @@ impl World {
         let branches = [&[step], more].concat();
         let saga = json!({ "name": "order", "version": version, "branches": branches,
             "input": { "type": "object", "required": ["n"], "properties": { "n": {} } } });
+        self.store(saga).await;
+    }
+
+    /// Stores the saga `order`. Its runs abort after a step's last attempt, unless that step says
+    /// otherwise.
+    async fn store(&self, mut saga: Value) {
+        saga["defaults"] = json!({ "on_exhausted": "abort" });
         self.node.sagas().apply("order", from(&saga)).await.unwrap();
+    }
+
+    /// Stores a saga of one step, with the defaults. Its run pauses while the desk is down.
+    async fn apply_pausing(&self) {
+        let step = json!({ "name": "book", "resource": "desk", "kind": "step",
+            "do": { "call": "POST /book", "body": "{{input.n}}" },
+            "undo": "POST /undo", "retry": { "attempts": 1 } });
+        let saga = json!({ "name": "order", "version": 1, "branches": [step] });
+        self.node.sagas().apply("order", from(&saga)).await.unwrap();
+    }
+
+    async fn resume(&self, gid: &str) {
+        let retry = OperatorCommand::Retry { wanted: from(json!({})), fresh_key: false };
+        self.node.transactions().command(gid, retry, "test").await.unwrap();
+    }
+
+    /// Returns when a key of the group waits for a run, and the reason has these words.
+    async fn key_waits(&self, name: &str, words: &str) -> wire::FailingKey {
+        let has_words = |key: &wire::FailingKey| key.reason.contains(words);
+        let group = self.group(name, |it| it.failing.iter().any(has_words)).await;
+        group.failing.into_iter().find(has_words).unwrap()
     }
 
     async fn append(&self, stream: &str, kind: &str, data: Value) {

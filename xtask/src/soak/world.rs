@@ -106,7 +106,8 @@ impl World {
              [resources.mariadb]\nurl = \"{}\"\n\
              [resources.bus]\nurl = \"{}\"\n\
              [resources.service]\nurl = \"service+http://127.0.0.1:{}\"\n\
-             [subscriptions.feed]\nresource = \"bus\"\nfrom = \"orders\"\nrun = \"feed\"\n",
+             [subscriptions.feed]\nresource = \"bus\"\nfrom = \"orders\"\nrun = \"feed\"\n\
+             start = \"start\"\n",
             store.url, postgres.url, mariadb.url, broker.url, service.port
         )
     }

@@ -100,15 +100,17 @@ class EveryBroker:
         node.apply_saga()
         desk.is_open.clear()
         headers = {"traceparent": f"00-{TRACE}-00f067aa0ba902b7-01"}
-        bus.send(name, *['{"item": "tea"}'] * 300, key="k", headers=headers)
-        node.start(bus.url, desk.resources, sales={"from": name, "run": "order"})
+        bus.send(name, *['{"item": "tea"}'] * 300, headers=headers)
+        sales = {"from": name, "run": "order", "start": "start"}
+        # The first run fills the node, so the first batch stays at the broker.
+        node.start(bus.url, desk.resources, settings=["open_max = 1"], sales=sales)
         assert node.group("sales", lambda group: "broker_lag" in group)["lag"] >= 300
         assert 'handfast_group_lag{group="sales"} 30' in node.metrics()
         until(lambda: re.search(r"sales +300\n", node.command("status")))
 
         # Its batch is not acknowledged, and comes again.
         desk.bodies(1)
-        node.restart()
+        node.start(bus.url, desk.resources, sales=sales)
         desk.is_open.set()
         desk.bodies(300)
         assert node.has_read_all("sales")["parked"] == 0
@@ -136,7 +138,7 @@ class EveryBroker:
 
 
 class BrokerWithPositions(EveryBroker):
-    def test_a_destination_that_is_made_again_is_read_from_its_beginning(self, node, bus):
+    def test_a_destination_that_is_made_again_is_read_whole_after_a_skip(self, node, bus):
         name = bus.create()
         bus.send(name, '"before"')
         node.start(bus.url, new={"from": name, "start": "end", "append": "s"})
@@ -147,4 +149,7 @@ class BrokerWithPositions(EveryBroker):
         bus.delete(name)
         bus.send(bus.create(name), '"second"', '"third"', '"fourth"')
         node.restart()
+        [gap] = node.group("new", lambda group: group["parked"])["failing"]
+        assert "has forgotten" in gap["reason"] and len(node.events("s")) == 1
+        node.command("group", "skip", "new", gap["key"], "--reason", "made again", "--yes")
         assert [it["data"] for it in node.events("s", 4)] == ["first", "second", "third", "fourth"]

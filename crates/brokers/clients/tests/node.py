@@ -35,15 +35,15 @@ class Node:
     def __init__(self, directory):
         self.directory, self.launcher = directory, None
 
-    def start(self, url, resources=None, replies=None, **subscriptions):
+    def start(self, url, resources=None, replies=None, settings=(), **subscriptions):
         """Starts it with a broker `bus`. A subscription reads that, unless it says otherwise."""
-        lines = [
+        lines = [*settings] + [
             f"resources.{name}.url = '{at}'"
             for name, at in {"bus": url, **(resources or {})}.items()
         ]
         lines += [f"resources.bus.replies = '{replies}'"] if replies else []
-        for name, settings in subscriptions.items():
-            for key, value in {"resource": "bus", **settings}.items():
+        for name, fields in subscriptions.items():
+            for key, value in {"resource": "bus", **fields}.items():
                 lines.append(f"subscriptions.{name}.{key} = {json.dumps(value)}")
         config = self.directory / "node.toml"
         config.write_text("\n".join(lines))

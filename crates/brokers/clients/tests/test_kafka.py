@@ -113,7 +113,8 @@ def test_debeziums_outbox_router_works_with_settings_alone(node, bus, desk, tmp_
     where = {"id": "{{headers.id}}", "type": "{{headers.eventType}}", "correlationid": "{{key}}"}
     where["from"] = bus.create(f"outbox.event.{name}")
     copy = {**where, "append": "order-{{correlationid}}"}
-    node.start(bus.url, desk.resources, orders={**where, "run": "order"}, copy=copy)
+    orders = {**where, "run": "order", "start": "start"}
+    node.start(bus.url, desk.resources, orders=orders, copy=copy)
     node.apply_saga()
     try:
         place("""'{"item": "tea"}'""")

@@ -83,17 +83,18 @@ def test_a_message_without_an_id_is_parked_if_it_may_have_been_handled(node, bus
     assert desk.bodies(2) == [{}, {}]
 
 
-def test_a_stream_keeps_its_order_in_a_queue_and_passes_types_without_one(node, bus):
+def test_a_stream_keeps_its_order_in_a_queue_and_parks_at_a_type_without_one(node, bus):
     exchange = unique()
     queue = bus.bind(bus.bind(bus.create(), exchange, "order.A"), exchange, "order.B")
     node.start(bus.url)
     node.append(*({"stream": "s", "type": "BAC"[n % 3], "data": n} for n in range(60)))
-    node.start(bus.url, out=relay(exchange))
+    lenient = relay(exchange, unrouted="skip")
+    node.start(bus.url, out=lenient)
     assert numbers(bus, queue, 40) == [n for n in range(60) if n % 3 != 2]
     assert node.group("out", lambda group: group["lag"] == 0)["parked"] == 0
     assert '{subscription="out",result="unrouted"} 20\n' in node.metrics()
 
-    node.start(bus.url, out=relay(exchange), strict=relay(exchange, unrouted="park", attempts=1))
+    node.start(bus.url, out=lenient, strict=relay(exchange, attempts=1))
     [parked] = node.group("strict", lambda group: group["parked"])["failing"]
     assert (parked["position"], "order.C" in parked["reason"]) == (3, True)
 

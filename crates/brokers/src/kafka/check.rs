@@ -73,7 +73,7 @@ fn of_topic(topic: &TopicDescription, settings: &Settings, broker: &Settings) ->
 
     let kept = number(settings, "retention.ms").zip(number(broker, "offsets.retention.minutes"));
     let outlives = kept.is_some_and(|(ms, minutes)| ms < 0 || ms > minutes.saturating_mul(60_000));
-    let fact = "keeps messages longer than an idle group's offsets, which then begins anew";
+    let fact = "keeps messages longer than an idle group's offsets, which then needs an operator";
     warn(outlives, "offsets_expire", fact, "raise offsets.retention.minutes at the brokers");
 
     if topic.partitions.iter().any(|partition| partition.leader.is_none()) {

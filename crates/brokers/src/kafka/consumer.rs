@@ -33,8 +33,7 @@ use super::{
     link::{Cluster, Link, Offsets, failure},
     message::incoming,
     meter::GroupMeter,
-    removed::Positions,
-    start,
+    removed, start,
 };
 use crate::{Consumer, Failure, FirstMessage, Incoming, Meter, Pending};
 
@@ -51,7 +50,7 @@ const REBALANCE_EVERY: Duration = Duration::from_millis(50);
 /// Its bit among the operations that a user may do.
 const READ_RIGHT: i32 = 1 << 3;
 
-type Polled = Result<Vec<ConsumerRecord>, Failure>;
+type Polled = Result<Fetched, Failure>;
 
 pub(super) async fn subscribe(
     cluster: &Cluster,
@@ -75,7 +74,6 @@ pub(super) async fn subscribe(
         let client = client(&link, group, RebalanceListener { seen: Arc::clone(&joined) }).await;
         let client = Arc::new(client.map_err(|error| failure(&error))?);
         client.subscribe([&topic.name]).await.map_err(|error| failure(&error))?;
-        let positions = Positions::new(&topic.name, group);
         let (passed, looked) = (Arc::default(), Instant::now());
         let share = OwnPartitions {
             fetchers: Fetchers::start(&fetch_link, &topic, &[], &Offsets::new()),
@@ -84,15 +82,16 @@ pub(super) async fn subscribe(
             next: Offsets::new(),
         };
         let (group, rebalances) = (group.into(), Arc::clone(&joined));
-        Ok(Member { link, client, group, rebalances, topic, share, positions, passed, looked })
+        Ok(Member { link, client, group, rebalances, topic, share, passed, looked })
     })
     .await?;
     let ((wishes, wished), client) = (mpsc::unbounded_channel(), Arc::clone(&member.client));
     let (link, passed) = (Arc::clone(&member.link), Arc::clone(&member.passed));
     let meter = GroupMeter { link, topic: member.topic.clone(), group: group.into(), passed };
     tokio::spawn(member.run(wished, is_closed));
-    let (ahead, taken) = (VecDeque::new(), HashMap::new());
-    let mut reader = Reader { client, wishes, wish: None, ahead, taken, meter, timeout };
+    let (ahead, after_ahead, taken) = Default::default();
+    let mut reader =
+        Reader { client, wishes, wish: None, ahead, after_ahead, taken, meter, timeout };
     let joined = timeout_at(deadline.min(Instant::now() + JOIN_WITHIN), joined.assigned.notified());
     tokio::select! {
         _ = joined => {}
@@ -179,7 +178,6 @@ struct Member {
     /// As it was at the last look.
     topic: TopicDescription,
     share: OwnPartitions,
-    positions: Positions,
     /// For the meter.
     passed: Arc<Mutex<Offsets>>,
     looked: Instant,
@@ -223,12 +221,12 @@ impl Member {
             let Ok(fetched) = timeout(REBALANCE_EVERY, self.share.fetchers.next()).await else {
                 continue;
             };
-            let Fetched { records, positions } = fetched?;
-            self.share.next.extend(positions);
-            if !records.is_empty() {
-                let deadline = self.deadline();
-                before(deadline, self.positions.follow(&self.link, &records)).await?;
-                return Ok(records);
+            let (fetched, topic) = (fetched?, &self.topic.name);
+            let checked = removed::check_none_passed(&self.link, topic, &self.share.next, &fetched);
+            before(self.deadline(), checked).await?;
+            self.share.next.extend(&fetched.positions);
+            if !fetched.records.is_empty() {
+                return Ok(fetched);
             }
         }
     }
@@ -287,6 +285,9 @@ struct Reader {
     wish: Option<oneshot::Receiver<Polled>>,
     /// Polled, and not handed out yet.
     ahead: VecDeque<ConsumerRecord>,
+    /// Where the partitions go on after that. A group that stood before the mark which ends a
+    /// transaction would seem to have lost a message when that mark expires.
+    after_ahead: Offsets,
     /// The offsets after what was handed out. The client's own positions are further on.
     taken: HashMap<(Arc<str>, i32), OffsetAndMetadata>,
     meter: GroupMeter,
@@ -303,7 +304,8 @@ impl Reader {
         });
         let polled = wish.await;
         self.wish = None;
-        self.ahead = polled.map_err(|_| closed())??.into();
+        let Fetched { records, positions } = polled.map_err(|_| closed())??;
+        (self.ahead, self.after_ahead) = (records.into(), positions);
         Ok(())
     }
 }
@@ -321,7 +323,14 @@ impl Consumer for Reader {
                 self.taken.insert((Arc::clone(&record.topic), record.partition), after);
                 incoming(record)
             });
-            Ok(messages.collect())
+            let messages = messages.collect();
+            if self.ahead.is_empty() {
+                for ((_, partition), after) in &mut self.taken {
+                    let passed = self.after_ahead.get(partition).copied();
+                    after.offset = after.offset.max(passed.unwrap_or(0));
+                }
+            }
+            Ok(messages)
         })
     }
 

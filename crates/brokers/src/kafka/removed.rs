@@ -1,53 +1,97 @@
-//! Warns of messages that Kafka has removed before they were read.
+//! Finds the messages that Kafka has removed before a group read them, and offsets that it has
+//! forgotten. The client would go on at the oldest message without a word.
 
-use std::collections::HashMap;
+use krafka::{admin::OffsetSpec, consumer::TopicPartition};
 
-use krafka::{ConsumerRecord, admin::OffsetSpec, consumer::TopicPartition};
+use super::{
+    fetchers::Fetched,
+    link::{Link, Offsets, all, failure, led_partitions},
+    start::ends,
+};
+use crate::{Failure, Gap};
 
-use super::link::Link;
-use crate::Failure;
-
-/// How far a member has read the partitions of its topic.
-pub(super) struct Positions {
-    topic: String,
-    group: String,
-    /// The offset after the last record of each partition.
-    next: HashMap<i32, i64>,
+pub(super) async fn has_history(link: &Link, topic: &str) -> Result<bool, Failure> {
+    let topic = link.describe(topic).await?;
+    let ends = ends(link, &topic).await?;
+    let starts = link.offsets(&led_partitions(&topic), OffsetSpec::Earliest).await?;
+    Ok(ends.iter().any(|(at, end)| Some(end) > starts.get(at)))
 }
 
-impl Positions {
-    pub fn new(topic: &str, group: &str) -> Self {
-        Self { topic: topic.into(), group: group.into(), next: HashMap::new() }
-    }
+pub(super) async fn gap(link: &Link, topic: &str, group: &str) -> Result<Option<Gap>, Failure> {
+    let topic = link.describe(topic).await?;
+    let Some(removed) = removed(link, &led_partitions(&topic), group).await? else {
+        let had_messages = ends(link, &topic).await?.values().any(|end| *end > 0);
+        return Ok(had_messages.then_some(Gap::Forgotten));
+    };
+    let up_to = removed.iter().map(|it| it.start.abs_diff(it.read)).sum();
+    Ok((up_to > 0).then_some(Gap::Removed { up_to }))
+}
 
-    /// Takes the records of a poll, before they are acknowledged.
-    ///
-    /// Transactions, compaction and other members leave gaps, too. Messages are lost only if the
-    /// partition begins after what the group has committed.
-    pub async fn follow(&mut self, link: &Link, records: &[ConsumerRecord]) -> Result<(), Failure> {
-        let (Self { topic, group, next }, mut firsts) = (self, HashMap::new());
-        for record in records {
-            let expected = next.insert(record.partition, record.offset + 1);
-            firsts.entry(record.partition).or_insert((expected, record.offset));
+pub(super) async fn skip(link: &Link, topic: &str, group: &str) -> Result<(), Failure> {
+    let partitions = led_partitions(&link.describe(topic).await?);
+    let removed = removed(link, &partitions, group).await?.unwrap_or_default();
+    if removed.is_empty() {
+        return Ok(());
+    }
+    let starts = removed.iter().map(|it| (TopicPartition::new(topic, it.partition), it.start));
+    let starts = Vec::from_iter(starts);
+    let moved = link.admin.alter_consumer_group_offsets(group, starts, Default::default()).await;
+    all(moved).map_err(|error| failure(&error))?;
+    for Removed { partition, read, start } in removed {
+        let (up_to, text) = (start - read, "Kafka has removed messages before they were read");
+        tracing::warn!(%topic, %group, partition, up_to, "{text}");
+    }
+    Ok(())
+}
+
+/// A partition that begins after what a group has read.
+struct Removed {
+    partition: i32,
+    read: i64,
+    start: i64,
+}
+
+/// `None` if the group has no offsets.
+async fn removed(
+    link: &Link,
+    partitions: &[TopicPartition],
+    group: &str,
+) -> Result<Option<Vec<Removed>>, Failure> {
+    let (starts, committed) = tokio::try_join!(
+        link.offsets(partitions, OffsetSpec::Earliest),
+        link.committed(partitions, group)
+    )?;
+    // A partition without an offset was added since the group began.
+    let read = |partition| committed.get(&partition).copied().unwrap_or(0);
+    let all =
+        starts.into_iter().map(|(at, start)| Removed { partition: at, read: read(at), start });
+    Ok((!committed.is_empty()).then(|| all.filter(|it| it.start > it.read).collect()))
+}
+
+/// Fails if a fetch has passed over removed messages. `next` has the offsets at which it began.
+///
+/// Transactions and compaction leave holes, too. Messages are lost only if the partition begins
+/// after the start of a hole.
+pub(super) async fn check_none_passed(
+    link: &Link,
+    topic: &str,
+    next: &Offsets,
+    fetched: &Fetched,
+) -> Result<(), Failure> {
+    let (mut next, mut holes) = (next.clone(), Offsets::new());
+    let records = fetched.records.iter().map(|it| (it.partition, it.offset, it.offset + 1));
+    let positions = fetched.positions.iter().map(|(at, position)| (*at, *position, *position));
+    for (partition, found, after) in records.chain(positions) {
+        if let Some(expected) = next.insert(partition, after).filter(|it| *it < found) {
+            holes.entry(partition).or_insert(expected);
         }
-        firsts.retain(|_, (expected, found)| *expected != Some(*found));
-        if firsts.is_empty() {
-            return Ok(());
-        }
-        let gaps: Vec<_> = firsts.keys().map(|at| TopicPartition::new(&**topic, *at)).collect();
-        let (starts, committed) =
-            tokio::join!(link.offsets(&gaps, OffsetSpec::Earliest), link.committed(&gaps, group));
-        let committed = committed?;
-        for (partition, start) in starts? {
-            let (expected, found) = firsts[&partition];
-            let read = committed.get(&partition).copied().max(expected);
-            // Retention may have gone on since the poll.
-            let Some(up_to) = read.map(|read| start.min(found) - read) else { continue };
-            if up_to > 0 {
-                let text = "Kafka has removed messages before they were read";
-                tracing::warn!(%topic, %group, partition, up_to, "{text}");
-            }
-        }
-        Ok(())
+    }
+    let partitions = Vec::from_iter(holes.keys().map(|at| TopicPartition::new(topic, *at)));
+    let starts = link.offsets(&partitions, OffsetSpec::Earliest).await?;
+    match holes.iter().find(|(at, hole)| starts.get(at) > Some(hole)) {
+        None => Ok(()),
+        Some((partition, _)) => Err(Failure::Unavailable(format!(
+            "Kafka has removed unread messages of `{topic}`, partition {partition}"
+        ))),
     }
 }

@@ -21,7 +21,7 @@ pub(super) async fn end(link: &Link, topic: &str) -> Result<String, Failure> {
     Ok(serde_json::to_string(&end).expect("numbers can be written as JSON"))
 }
 
-async fn ends(link: &Link, topic: &TopicDescription) -> Result<Offsets, Failure> {
+pub(super) async fn ends(link: &Link, topic: &TopicDescription) -> Result<Offsets, Failure> {
     match topic.partitions.iter().find_map(|one| leaderless(topic, one)) {
         Some(why) => Err(Failure::Unavailable(format!("its end is not known: {why}"))),
         None => link.offsets(&partitions(topic), OffsetSpec::Latest).await,

@@ -50,6 +50,12 @@ impl Stream {
         Some(last.parse::<u64>().ok()? + 1)
     }
 
+    /// Whether it has a message whose subject fits this pattern.
+    pub async fn has_messages(&self, link: &Link, pattern: &str) -> Result<bool, Failure> {
+        let last = json!({ "last_by_subj": pattern });
+        Ok(link.ask(&format!("STREAM.MSG.GET.{}", self.name), &last).await?.is_some())
+    }
+
     pub async fn create(link: &Link, subject: &str) -> Result<(), Failure> {
         if !names(link, subject).await?.is_empty() {
             return Ok(());

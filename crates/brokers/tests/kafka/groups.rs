@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs};
 
-use handfast_brokers::{Consumer, Failure, Start, open};
+use handfast_brokers::{Consumer, Failure, Gap, Start, open};
 use krafka::{Record, consumer::TopicPartition};
 use tokio::{runtime::Builder, time::timeout};
 
@@ -53,27 +53,40 @@ async fn a_group_whose_offsets_are_gone_reads_again_from_the_same_places() {
 }
 
 #[tokio::test]
-async fn the_log_warns_of_messages_that_were_removed_unread() {
+async fn a_group_passes_messages_that_were_removed_unread_only_when_it_is_told_to() {
     let Some(topic) = Topic::shared(1, &[]).await else { return };
+    let (broker, name) = (&topic.broker, &*topic.name);
     let log = tempfile::NamedTempFile::new().unwrap();
     let lines = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
     let _logging =
         tracing::subscriber::set_default(lines.with_env_filter("handfast=warn").finish());
-    let remove_and_read = async |before: i64, first: usize| {
-        let places = [(TopicPartition::new(&topic.name, 0), before)];
+    let remove = async |before: i64| {
+        let places = [(TopicPartition::new(name, 0), before)];
         let removed = topic.other.admin().delete_records(places, Default::default()).await;
         assert!(removed.unwrap().values().all(Result::is_ok));
-        let mut member = topic.member(Start::Oldest).await;
-        assert_eq!(numbers(&take(&mut *member, 2).await), [first, first + 1]);
-        member.acknowledge().await.unwrap();
-        fs::read_to_string(log.path()).unwrap()
+        broker.gap(name, name).await.unwrap()
     };
-    publish(&*topic.broker, &topic.name, 0..20).await;
+    let read_two = async || {
+        let mut member = topic.member(Start::Oldest).await;
+        let read = numbers(&take(&mut *member, 2).await);
+        member.acknowledge().await.unwrap();
+        read
+    };
+    assert_eq!(broker.has_history(name).await, Ok(false));
+    publish(&**broker, name, 0..20).await;
+    assert_eq!(broker.has_history(name).await, Ok(true));
     // Before the group's start, and what it has read.
-    assert_eq!(remove_and_read(1, 1).await, "");
-    assert_eq!(remove_and_read(3, 3).await, "");
-    let warned = remove_and_read(15, 15).await;
-    assert!(warned.contains(&topic.name) && warned.ends_with("up_to=10\n"), "{warned}");
+    assert_eq!((remove(1).await, read_two().await), (Some(Gap::Forgotten), vec![1, 2]));
+    assert_eq!((remove(3).await, read_two().await), (None, vec![3, 4]));
+
+    assert_eq!(remove(15).await, Some(Gap::Removed { up_to: 10 }));
+    let read = async { broker.subscribe(name, name, Start::Oldest).await?.next(1).await };
+    let failure = timeout(PATIENCE, read).await.unwrap().unwrap_err().to_string();
+    assert!(failure.contains("removed unread messages"), "{failure}");
+    until(async || broker.skip_removed(name, name).await.ok()).await;
+    assert_eq!((broker.gap(name, name).await, read_two().await), (Ok(None), vec![15, 16]));
+    let warned = fs::read_to_string(log.path()).unwrap();
+    assert!(warned.contains(name) && warned.ends_with("up_to=10\n"), "{warned}");
 }
 
 #[tokio::test]

@@ -3,8 +3,8 @@
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 
 use super::{
-    AHEAD_MAX, Answer, Behind, Effect, Event, EventKey, GIVEN_BYTES_MAX, Given, Lease, Live,
-    PARKED_MAX, PASSED_MIN, Parked, READ_MS_MAX, Record, Resuming, Saved, Step, WAITING_MAX,
+    AHEAD_MAX, Answer, Behind, Effect, Event, EventKey, Failing, GIVEN_BYTES_MAX, Given, Lease,
+    Live, PARKED_MAX, PASSED_MIN, Parked, READ_MS_MAX, Record, Resuming, Saved, Step, WAITING_MAX,
     Waiting,
 };
 use crate::time::Timer;
@@ -133,8 +133,7 @@ impl Step<'_> {
             if first.contains_key(key) {
                 return false;
             }
-            let waits = failing.get(key).is_some_and(|failing| failing.tries > 0)
-                && !holders.contains_key(key);
+            let waits = failing.get(key).is_some_and(Failing::waits) && !holders.contains_key(key);
             let needs = usize::from(waits && !self.saved.behind.contains_key(key));
             if waits && needs <= room {
                 room -= needs;
@@ -158,7 +157,7 @@ impl Step<'_> {
     fn catch_up(&mut self) {
         let read_to = self.read_to();
         for (key, resuming) in &mut self.live.resuming {
-            let fails = || self.live.failing.get(key).is_some_and(|failing| failing.tries > 0);
+            let fails = || self.live.failing.get(key).is_some_and(Failing::waits);
             // The group would wait for its events again.
             resuming.is_complete |= resuming.to >= read_to && (resuming.left == 0 || !fails());
         }

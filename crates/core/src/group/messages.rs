@@ -106,8 +106,8 @@ pub enum Ask {
         /// Why.
         reason: Box<str>,
     },
-    /// A worker gives back the rest of its lease, because something that it needs is down. These
-    /// keys wait as if they had failed once, but are never parked for it.
+    /// A worker gives back the events of some keys, because they must wait for something. They wait
+    /// like keys that have failed, but it counts as no try.
     Postpone {
         /// The lease.
         lease: u64,
@@ -115,6 +115,11 @@ pub enum Ask {
         reasons: BTreeMap<EventKey, Box<str>>,
         /// How long they wait, in milliseconds.
         after_ms: u64,
+    },
+    /// What a postponed key has waited for is over. Any other key stays as it is.
+    Wake {
+        /// The key.
+        key: EventKey,
     },
     /// A worker needs more time.
     Renew {

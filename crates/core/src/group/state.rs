@@ -374,6 +374,15 @@ pub struct Failing {
     /// The key's last event in a lease that ended by time. Each event up to it may be what ended
     /// the worker, so they are given alone.
     pub alone_to: Option<u64>,
+    /// Whether its last worker has postponed it, which counts as no try.
+    pub is_postponed: bool,
+}
+
+impl Failing {
+    /// Whether the key's first event has failed, or was postponed.
+    pub fn waits(&self) -> bool {
+        self.tries > 0 || self.is_postponed
+    }
 }
 
 /// A worker that waits for events.

@@ -30,10 +30,25 @@ fn a_postponed_key_waits_as_often_as_needed_and_is_never_parked() {
         assert_eq!(answer, Answer::TriesAgain { after_ms: PAUSE });
         assert_eq!(Vec::from_iter(group.live.failing.keys()), [&arc("a")]);
         assert_eq!(group.done(lease, &[1]), Answer::LeaseLost);
+        group.ask(Ask::Done { lease, events: Some(Vec::new()), is_last: true });
         group.pass(PAUSE);
         wanted = vec![1, 2];
     }
     assert!(group.parked.is_empty());
+}
+
+#[test]
+fn a_postponed_key_leaves_its_lease_alone_and_comes_back_when_it_is_woken() {
+    let mut group = World::new(&["a", "b", "a"]);
+    let (lease, _) = group.get(9);
+    let reasons = [(arc("a"), "its run is open".into())].into();
+    group.ask(Ask::Postpone { lease, reasons, after_ms: PAUSE });
+    assert_eq!(group.done(lease, &[2]), Answer::Done);
+    assert_eq!(group.ask(Ask::Wake { key: arc("a") }), Answer::Resumed { keys: 1 });
+    let (lease, events) = group.get(9);
+    assert_eq!(events, [1]);
+    assert_eq!(group.fail(lease, 1), Answer::TriesAgain { after_ms: PAUSE }, "its first try");
+    assert_eq!(group.ask(Ask::Wake { key: arc("a") }), Answer::Resumed { keys: 0 });
 }
 
 /// A group whose first event has failed too often, while events of its key and others go on.

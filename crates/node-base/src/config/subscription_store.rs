@@ -19,6 +19,9 @@ const PAUSES_MS: (u64, u64) = (200, 51_200);
 pub struct SubscriptionStore<'a>(pub &'a str);
 
 impl SubscriptionStore<'_> {
+    /// How the stream ends that has the parts of a long held message.
+    pub const PARTS_SUFFIX: &'static str = ":parts";
+
     /// How the streams of its held messages begin.
     pub fn held_prefix(self) -> String {
         format!("{HELD_PREFIX}{}:", self.0)

@@ -40,8 +40,8 @@ pub struct Subscription {
     pub from: String,
     /// Only messages of these types; empty for all.
     pub types: Vec<String>,
-    /// The first message.
-    pub start: GroupStart,
+    /// The first message, if the settings name it.
+    pub start: Option<GroupStart>,
     /// How often a message that fails is tried before it is parked.
     pub attempts: u32,
     /// What is done with each message.
@@ -133,7 +133,8 @@ impl Reader<'_> {
             self.fault("from", why);
         }
         let types = self.from.parsed(&self.key("types"), types);
-        let start = self.from.parsed(&self.key("start"), |text| start(text, broker.is_none()));
+        let start =
+            self.from.parsed(&self.key("start"), |it| start(it, broker.is_none()).map(Some));
         let attempts = u32::try_from(self.from.number(&self.key("attempts"))).unwrap_or(u32::MAX);
         let action = self.action(broker.is_none())?;
         let (attributes, relayed) = (self.attributes(broker.is_none()), self.relayed(&action));

@@ -12,6 +12,7 @@ mod concerns;
 mod keys;
 mod loops;
 mod metrics;
+mod needs;
 mod parking;
 mod reader;
 mod requests;
@@ -22,6 +23,7 @@ mod subscribed;
 mod troubles;
 mod view;
 
+pub(crate) use self::needs::Needs;
 pub use self::service::Groups;
 #[doc(hidden)]
 pub use self::{

@@ -223,10 +223,10 @@ impl Events {
     }
 
     /// Announces the subjects that were forgotten just before a crash, and begins to delete expired
-    /// events.
-    pub fn begin_maintenance(&self) {
+    /// events that none of the `groups` needs.
+    pub fn begin_maintenance(&self, groups: &super::Groups) {
         self.tasks().spawn(subjects::recover(self.clone()));
-        self.tasks().spawn(maintenance::maintain(self.clone()));
+        self.tasks().spawn(maintenance::maintain(self.clone(), groups.clone()));
     }
 
     /// The engine, for reading. Its calls may block. This is for a data directory only; with any

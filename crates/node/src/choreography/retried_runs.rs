@@ -17,6 +17,7 @@ use handfast_node_coordinator::{
     quote_without_stack,
 };
 use handfast_wire::{self as wire, BranchState, Outcome, State, When};
+use tokio::time::Instant;
 
 /// What a run means for its cause.
 pub(crate) enum Fate {
@@ -45,7 +46,8 @@ pub(crate) enum NextStep {
     Begin(String),
     /// The last gid is used up, for this reason.
     GiveUp(RunFailure),
-    /// The run is not `Open`. After `Again`, a later walk goes on with the next gid.
+    /// The run is not `Open`, unless the walk's time is over. After `Again`, a later walk goes on
+    /// with the next gid.
     Settled(Fate),
 }
 
@@ -57,6 +59,10 @@ pub(crate) struct RetriedRuns<'a> {
     /// The try that is looked at, from 1.
     pub number: usize,
     pub has_begun: bool,
+    /// After this time, the walk no longer waits for an open run.
+    pub until: Option<Instant>,
+    /// The run as it was when the walk settled.
+    pub settled: Option<wire::TransactionView>,
     backoff: Backoff,
 }
 
@@ -68,6 +74,8 @@ impl<'a> RetriedRuns<'a> {
             starter,
             number: 1,
             has_begun: false,
+            until: None,
+            settled: None,
             backoff: Backoff::new(),
         }
     }
@@ -98,16 +106,10 @@ impl<'a> RetriedRuns<'a> {
         }
     }
 
-    /// The fate of the last try that is known, once that is no longer [`Fate::Open`].
-    pub async fn wait_for_last(&mut self) -> Result<Option<Fate>, Problem> {
+    /// Goes to the last try that is known, and returns its fate.
+    pub async fn go_to_last(&mut self) -> Result<Option<Fate>, Problem> {
         self.go_to_known((1..=TRIES_MAX).rev().collect()).await?;
-        loop {
-            let last = self.find().await?.map(|run| fate(&run, self.starter));
-            if !matches!(last, Some(Fate::Open)) {
-                return Ok(last);
-            }
-            self.backoff.wait().await;
-        }
+        Ok(self.find().await?.map(|run| fate(&run, self.starter)))
     }
 
     /// Waits until there is something to do. `check` gets each view of a run, and whether this walk
@@ -125,7 +127,9 @@ impl<'a> RetriedRuns<'a> {
             };
             check(&run, self.has_begun)?;
             match fate(&run, self.starter) {
-                Fate::Open => self.backoff.wait().await,
+                Fate::Open if self.until.is_none_or(|until| Instant::now() < until) => {
+                    self.backoff.wait().await;
+                }
                 Fate::Again(why) if self.number == TRIES_MAX => return Ok(NextStep::GiveUp(why)),
                 Fate::Again(_) if !self.has_begun => {
                     let api = self.transactions.coordinator().api();
@@ -134,14 +138,17 @@ impl<'a> RetriedRuns<'a> {
                         false => self.backoff.wait().await,
                     }
                 }
-                fate => return Ok(NextStep::Settled(fate)),
+                fate => {
+                    self.settled = Some(run);
+                    return Ok(NextStep::Settled(fate));
+                }
             }
         }
     }
 }
 
 /// Until its point of no return is done, a refusal of that step can still abort a run. If the step
-/// is stuck, it is the operator's matter, and holds up no further messages.
+/// is stuck, it is the operator's matter, and no further try follows.
 fn has_passed_no_return(run: &wire::TransactionView) -> bool {
     let is_over = |state| matches!(state, BranchState::Done | BranchState::Stuck);
     run.past_no_return && run.branches.iter().any(|it| it.no_return && is_over(it.state))

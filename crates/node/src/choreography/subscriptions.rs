@@ -10,6 +10,7 @@ mod appends;
 mod attributes;
 mod consumer;
 mod converters;
+mod gaps;
 mod given_ids;
 mod group;
 mod held;
@@ -23,6 +24,7 @@ mod runs;
 mod subscriber;
 #[cfg(test)]
 mod tests;
+mod waits;
 mod worker;
 
 use std::sync::Arc;
@@ -66,6 +68,8 @@ impl Subscriptions {
             _ => None,
         });
         sagas.set_users("subscription", users.collect());
+        // The node takes no request yet. A store that is closed gives no event to anybody.
+        let history_to = events.last_position().unwrap_or(0);
         for settings in &config.subscriptions {
             groups.reserve(&settings.name, true);
             let subscriber = Arc::new(Subscriber {
@@ -78,7 +82,11 @@ impl Subscriptions {
                 counts: counts.clone(),
                 notes: notes.clone(),
                 parking: tokio::sync::Mutex::default(),
+                waits: waits::Waits::default(),
+                history_to,
             });
+            let source = subscriber.wanted(None);
+            groups.set_source(&settings.name, &source.prefix, &source.types);
             if let Action::Publish { broker, to } = &settings.action
                 && let Some(to) = handfast_wire::template::constant(to)
             {

@@ -263,7 +263,6 @@ impl Features {
         };
         let coordinator = Coordinator::open_throttled(context, settings, sagas.call_rules())?;
         opened.coordinator = Some(coordinator.clone());
-        events.begin_maintenance();
         coordinator.erase_deleted_events(&events);
         let transactions = Transactions::new(config, coordinator.clone());
         transactions.consume_replies();
@@ -281,6 +280,8 @@ impl Features {
         let overview = Overview::open(context, transactions.clone(), watched, started);
         let subscriptions = Subscriptions::open(context, config, used);
         opened.subscriptions = Some(subscriptions.clone());
+        // Only now is it known which events the subscriptions need.
+        events.begin_maintenance(&groups);
         sagas.complete_restarts_in_background();
         test_clock::warn_of(config);
         Ok(Self {

@@ -1,11 +1,14 @@
 //! Subscriptions to real brokers, and relays.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::SeqCst};
 
 use handfast_brokers::{Broker, Outgoing, Settings, Start};
 use serde_json::{Value, json};
 
 use super::{World, assert_each, until};
+
+#[cfg(any(feature = "kafka", feature = "nats"))]
+mod positions;
 
 macro_rules! suite {
     ($name:ident, $feature:literal, $variable:literal) => {
@@ -21,6 +24,12 @@ macro_rules! suite {
             async fn messages_with_one_key_run_in_order() {
                 let Some(bus) = super::Bus::new($variable) else { return };
                 super::messages_with_one_key_run_in_order(&bus).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn a_key_waits_behind_a_parked_message_and_a_paused_run() {
+                let Some(bus) = super::Bus::new($variable) else { return };
+                super::a_key_waits_behind_a_parked_message_and_a_paused_run(&bus).await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -66,12 +75,14 @@ async fn a_slow_run_is_held_and_nats_goes_on() {
     broker.create(name).await.unwrap();
     let mut world = World::new("").await;
     world.apply(1, &[]).await;
-    let run = format!("{{ resource = 'bus', from = '{name}', run = 'order' }}");
+    let run = format!("{{ resource = 'bus', from = '{name}', run = 'order', start = 'start' }}");
     world.restart(&format!("resources.bus.url = '{url}'\nsubscriptions.run = {run}")).await;
     bus.send(name, &[], r#"{"n": "slow"}"#).await;
     bus.send(name, &[], r#"{"n": "next"}"#).await;
     until(async || world.done().pop()).await;
-    let held = world.events("handfast-held:run:").await;
+    let held =
+        until(async || Some(world.events("handfast-held:run:").await).filter(|it| !it.is_empty()))
+            .await;
     assert!(held[0].data.text().contains("slow"), "{held:?}");
     world.node.close(std::time::Duration::ZERO).await;
 }
@@ -155,11 +166,43 @@ async fn messages_with_one_key_run_in_order(bus: &Bus) {
     world.apply(1, &[]).await;
     bus.broker.create(&bus.name).await.unwrap();
     for n in 0..20 {
-        bus.send(&bus.name, &[], format!(r#"{{"n": {n}}}"#)).await;
+        bus.send_keyed("k", &n.to_string()).await;
     }
     world.restart(&bus.settings("attempts = 1")).await;
     until(async || (world.done().len() == 20).then_some(())).await;
     assert_eq!(*world.desk.order.lock(), Vec::from_iter((0..20).map(|n| n.to_string())));
+    world.node.close(std::time::Duration::ZERO).await;
+}
+
+async fn a_key_waits_behind_a_parked_message_and_a_paused_run(bus: &Bus) {
+    let settings = bus.settings("gid = 'o-{{data.n}}', attempts = 1");
+    bus.broker.create(&bus.name).await.unwrap();
+    let mut world = World::new(&settings).await;
+    // The saga is not stored yet.
+    bus.send_keyed("k", "1").await;
+    world.settled("run", 1).await;
+    world.apply_pausing().await;
+    bus.send_keyed("k", "2").await;
+    bus.send_keyed("other", "10").await;
+    until(async || world.done().pop()).await;
+    world.desk.is_down.store(true, SeqCst);
+    world.retry("run").await;
+    world.key_waits("run", "o-1, which is paused").await;
+    bus.send_keyed("third", "20").await;
+    world.key_waits("run", "o-20, which is paused").await;
+    world.desk.is_down.store(false, SeqCst);
+
+    world.restart(&settings).await;
+    bus.send_keyed("k", "3").await;
+    bus.send_keyed("third", "21").await;
+    bus.send_keyed("other", "11").await;
+    until(async || (world.events("handfast-held:run:").await.len() >= 5).then_some(())).await;
+    until(async || (world.done().len() == 2).then_some(())).await;
+    for (gid, count) in [("o-1", 5), ("o-20", 7)] {
+        world.resume(gid).await;
+        until(async || (world.done().len() == count).then_some(())).await;
+    }
+    assert_eq!(*world.desk.order.lock(), ["10", "11", "1", "2", "3", "20", "21"]);
     world.node.close(std::time::Duration::ZERO).await;
 }
 
@@ -183,7 +226,8 @@ impl Bus {
         format!(
             "resources.bus.url = '{url}'
              loops.repeats_max = 2
-             subscriptions.run = {{ resource = 'bus', from = '{name}', run = 'order', {more} }}"
+             subscriptions.run = {{ resource = 'bus', from = '{name}', run = 'order', \
+                                    start = 'start', {more} }}"
         )
     }
 
@@ -194,17 +238,22 @@ impl Bus {
     }
 
     async fn send(&self, to: &str, headers: &[(&str, &str)], body: impl Into<Vec<u8>>) {
-        let message = Outgoing {
-            to: to.into(),
-            id: uuid::Uuid::now_v7().to_string(),
-            key: Some("k".into()),
-            content_type: "application/json".into(),
-            headers: headers
-                .iter()
-                .map(|(name, value)| ((*name).into(), (*value).into()))
-                .collect(),
-            body: body.into().into(),
-        };
+        let headers = headers.iter().map(|(name, value)| ((*name).into(), (*value).into()));
+        // The key keeps a destination's messages in one partition, but would hold up sagas.
+        let key = (to != self.name).then(|| "k".into());
+        let (to, headers, body) = (to.into(), headers.collect(), body.into().into());
+        self.publish(Outgoing { to, key, headers, body, ..Outgoing::default() }).await;
+    }
+
+    async fn send_keyed(&self, key: &str, n: &str) {
+        let (to, key) = (self.name.clone(), Some(key.into()));
+        let body = format!(r#"{{"n": {n}}}"#).into();
+        self.publish(Outgoing { to, key, body, ..Outgoing::default() }).await;
+    }
+
+    async fn publish(&self, message: Outgoing) {
+        let (id, content_type) = (uuid::Uuid::now_v7().to_string(), "application/json".into());
+        let message = Outgoing { id, content_type, ..message };
         assert_eq!(self.broker.publish(vec![message]).await, [Ok(())]);
     }
 
@@ -222,7 +271,8 @@ async fn each_message_counts_once(bus: &Bus) {
     let settings = format!(
         "resources.bus.url = '{url}'
          [subscriptions]
-         run = {{ resource = 'bus', from = '{orders}', types = 'A', run = 'order', attempts = 1 }}
+         run = {{ resource = 'bus', from = '{orders}', types = 'A', run = 'order', \
+                  attempts = 1, start = 'start' }}
          copy = {{ resource = 'bus', from = '{facts}', append = 'f-{{{{data.n}}}}', attempts = 1 }}"
     );
     for destination in [orders, facts] {

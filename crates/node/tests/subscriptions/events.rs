@@ -10,7 +10,7 @@ use super::{World, assert_each, from, until};
 
 const ORDERS: &str = "[subscriptions]
     orders = { resource = 'events', types = ['Placed'], run = 'order', gid = 'o-{{data.o}}', \
-               attempts = 1 }
+               attempts = 1, start = 'start' }
     pay = { resource = 'events', types = ['Paid'], signal = 'paid', gid = 'o-{{data.o}}', \
             attempts = 1 }";
 
@@ -106,7 +106,7 @@ async fn a_step_without_undo_is_never_run_again() {
     let payout = json!({ "name": "payout", "resource": "desk", "kind": "step",
         "do": "POST /pay", "retry": { "attempts": 1 } });
     let saga = json!({ "name": "order", "version": 1, "branches": [payout] });
-    world.node.sagas().apply("order", from(&saga)).await.unwrap();
+    world.store(saga).await;
     world.desk.is_down.store(true, SeqCst);
     world.append("a", "Placed", json!({ "o": 1 })).await;
     assert_each(&world.settled("orders", 1).await, &["without `undo`"]);

@@ -2,10 +2,7 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use handfast_node::{
-    context::Unlimited,
-    coordinator::{OperatorCommand, checks::Trace},
-};
+use handfast_node::{context::Unlimited, coordinator::checks::Trace};
 use handfast_wire::Outcome;
 use serde_json::{Value, json};
 
@@ -31,7 +28,7 @@ impl World {
 
     async fn apply_only(&self, branches: &[Value]) {
         let saga = json!({ "name": "order", "version": 1, "branches": branches });
-        self.node.sagas().apply("order", from(&saga)).await.unwrap();
+        self.store(saga).await;
     }
 
     /// Begins `o-1` without a subscription, so its deliveries are those of an earlier release.
@@ -78,7 +75,7 @@ async fn a_message_that_does_not_fit_a_function_is_parked_until_the_function_is_
     let function = json!({ "name": "book", "resource": "desk", "kind": "step",
         "do": { "call": "POST /handfast/sagas/order/2/book", "body": "{{input.n}}" } });
     let saga = json!({ "name": "order", "version": 2, "branches": [function] });
-    world.node.sagas().apply("order", from(&saga)).await.unwrap();
+    world.store(saga).await;
     world.append("a", "Placed", json!({ "o": 2, "n": "refused" })).await;
     world.append("a", "Placed", json!({ "o": 3, "n": "misfit" })).await;
     assert_each(&world.settled("orders", 1).await, &["input.n: no number"]);
@@ -117,7 +114,7 @@ async fn an_event_is_parked_at_once_after_a_permanent_failure() {
 async fn a_step_without_undo_prevents_no_try_if_its_list_is_empty() {
     let world = World::new(&ORDERS.replace("attempts = 1", "attempts = 2")).await;
     let gifts = json!({ "name": "gifts", "resource": "desk", "kind": "step",
-        "for_each": "input.gifts", "do": "POST /gift" });
+        "for_each": "input.gifts", "do": "POST /gift", "compensation": "none" });
     let book = json!({ "name": "book", "resource": "desk", "kind": "step", "do": "POST /book",
         "undo": "POST /undo", "retry": { "attempts": 1, "within_ms": 600_000 } });
     world.apply_only(&[gifts, book]).await;
@@ -134,7 +131,7 @@ async fn a_run_whose_input_has_got_defaults_belongs_to_its_message() {
     for (version, default) in [(1, "one"), (2, "two")] {
         let saga = json!({ "name": "order", "version": version, "branches": [book],
             "input": { "type": "object", "properties": { "n": { "default": default } } } });
-        world.node.sagas().apply("order", from(&saga)).await.unwrap();
+        world.store(saga).await;
         world.append("a", "Placed", json!({ "o": 1 })).await;
         assert_eq!(world.parked().await, 0);
     }
@@ -231,7 +228,7 @@ async fn a_message_is_not_done_while_its_point_of_no_return_can_be_refused() {
 }
 
 #[tokio::test]
-async fn a_paused_run_settles_its_message_and_announces_its_abort() {
+async fn a_paused_run_gets_no_further_try_and_announces_its_abort() {
     let world = World::new(ORDERS).await;
     let book = json!({ "name": "book", "resource": "desk", "kind": "step", "do": "POST /book",
         "undo": "POST /undo", "retry": { "attempts": 1 }, "on_exhausted": "pause" });
@@ -241,14 +238,13 @@ async fn a_paused_run_settles_its_message_and_announces_its_abort() {
     world.apply_only(&[book, ship, sorry("sorry")]).await;
     world.desk.is_down.store(true, SeqCst);
     world.append("a", "Placed", json!({ "o": 1 })).await;
-    assert_eq!(world.parked().await, 0);
-    let transactions = world.node.transactions();
-    assert!(transactions.show("o-1").await.unwrap().branches[0].is_paused());
+    world.key_waits("orders", "o-1, which is paused").await;
+    assert!(world.node.transactions().show("o-1").await.unwrap().branches[0].is_paused());
 
     world.desk.is_down.store(false, SeqCst);
-    let retry = OperatorCommand::Retry { wanted: from(json!({})), fresh_key: false };
-    transactions.command("o-1", retry, "test").await.unwrap();
+    world.resume("o-1").await;
     assert_eq!(world.apologies(1).await, ["sorry-o-1"]);
+    assert_eq!(world.parked().await, 0);
 }
 
 #[tokio::test]

@@ -29,8 +29,9 @@ pub(super) const SETTINGS: &[Setting] = &[
     text(
         "subscriptions.<name>.start",
         "`start`, `end`, or at `events` a position",
-        "start",
-        "The position of the first message. It applies only when the subscription first starts.",
+        "",
+        "The first message, when the subscription first starts. Without it, that is the oldest \
+         one, but a subscription with `run` waits for this setting if its source has messages.",
     ),
     text(
         "subscriptions.<name>.id",
@@ -108,7 +109,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     choice(
         "subscriptions.<name>.unrouted",
         &["skip", "park"],
-        "skip",
+        "park",
         "For `publish` to an exchange of RabbitMQ, with a template in `to`: what becomes of an \
          event that no queue is bound to.",
     ),

@@ -115,7 +115,7 @@ pub(super) fn filter(Settings { prefix, types, tags, .. }: &Settings, tag: Optio
     Filter { prefix: prefix.to_string(), query: Query { items } }
 }
 
-fn key(settings: &Settings, event: &Recorded<'_>) -> EventKey {
+pub(super) fn key(settings: &Settings, event: &Recorded<'_>) -> EventKey {
     let Some(begin) = &settings.key_tag else { return event.stream.into() };
     let tag = event.tags.iter().find(|tag| tag.starts_with(&**begin));
     tag.map_or_else(|| format!("{STREAM}{}", event.stream).into(), |tag| Arc::from(*tag))

@@ -69,7 +69,13 @@ impl Groups {
         name: &str,
         filter: wire::FailingFilter,
     ) -> Result<wire::ConsumerGroup, Problem> {
-        self.state(&self.admit(name).await?, filter).await
+        let name = self.admit(name).await?;
+        match self.state(&name, filter).await {
+            Err(problem) if problem.wire().code == codes::NO_SUCH_GROUP.name => {
+                self.subscription_without_group(&name).ok_or(problem)
+            }
+            shown => shown,
+        }
     }
 
     /// Deletes a group, with its position.
@@ -144,7 +150,7 @@ impl Groups {
         }
     }
 
-    /// Ends a lease. The events of the keys in `reasons` wait so long, and hold up no others.
+    /// Takes the keys in `reasons` from a lease. Their events wait so long, and hold up no others.
     ///
     /// # Errors
     /// As for [`Groups::done`].

@@ -11,7 +11,9 @@ use std::{
     time::Duration,
 };
 
-use handfast_core::group::{Answer, Ask, Consumers, Effect, Given, Input, Record, Waiting};
+use handfast_core::group::{
+    Answer, Ask, Consumers, Effect, Given, Input, Record, Settings, Waiting,
+};
 use handfast_events::store::Position;
 use handfast_log::LogError;
 use handfast_node_base::{
@@ -62,6 +64,8 @@ pub(super) struct Shared {
     pub backlogs: Backlogs,
     /// The groups of subscriptions.
     pub reserved: Mutex<BTreeSet<String>>,
+    /// What each subscription reads, also while it has no group.
+    pub sources: Mutex<BTreeMap<String, Settings>>,
     /// How far each subscription to a broker has read, by name.
     pub at_brokers: Mutex<BTreeMap<String, BrokerProgress>>,
     pub loops: Loops,
@@ -96,6 +100,7 @@ impl Groups {
             troubles: Troubles::default(),
             backlogs: Backlogs::default(),
             reserved: Mutex::default(),
+            sources: Mutex::default(),
             at_brokers: Mutex::default(),
             loops: Loops::default(),
             retries: Mutex::default(),

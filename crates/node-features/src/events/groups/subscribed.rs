@@ -5,13 +5,14 @@
 //! events or delete it. The subscription also reports its errors and its lag at the broker here,
 //! and operators see them with the group.
 
+use handfast_core::group::{Ask, Settings};
 use handfast_node_base::{
     platform::context::Unlimited,
     problem::{Problem, codes},
 };
 use handfast_wire as wire;
 
-use super::{Groups, checks, troubles::Activity};
+use super::{Groups, checks, troubles::Activity, view};
 
 /// A part of a subscription. One may go on working while another fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,6 +62,44 @@ impl Groups {
             true => reserved.insert(name.into()),
             false => reserved.remove(name),
         };
+    }
+
+    /// Notes which events a subscription reads, so that none expires before it has its group.
+    #[doc(hidden)]
+    pub fn set_source(&self, name: &str, prefix: &str, types: &[String]) {
+        let types = types.iter().map(|it| it.as_str().into()).collect();
+        let source = Settings { prefix: prefix.into(), types, ..Settings::default() };
+        self.0.sources.lock().insert(name.into(), source);
+    }
+
+    /// The view of a subscription that cannot begin, which says why.
+    pub(super) fn subscription_without_group(&self, name: &str) -> Option<wire::ConsumerGroup> {
+        let settings = view::settings(self.0.sources.lock().get(name)?);
+        self.1.has_name(&settings.prefix).then_some(())?;
+        Some(wire::ConsumerGroup {
+            name: name.into(),
+            settings,
+            subscription: true,
+            trouble: Some(self.trouble_of(name)?),
+            ..wire::ConsumerGroup::default()
+        })
+    }
+
+    /// The group of this name, if one is stored.
+    #[doc(hidden)]
+    pub async fn stored(&self, name: &str) -> Result<Option<wire::ConsumerGroup>, Problem> {
+        self.0.events.ownership().check().await?;
+        match self.state(&checks::name(name)?, wire::FailingFilter::default()).await {
+            Err(problem) if problem.wire().code == codes::NO_SUCH_GROUP.name => Ok(None),
+            group => group.map(Some),
+        }
+    }
+
+    /// Ends the wait of a key that was [postponed](Groups::postpone).
+    #[doc(hidden)]
+    pub async fn wake(&self, name: &str, key: &str) -> Result<(), Problem> {
+        self.ask(&name.into(), Ask::Wake { key: key.into() }).await?;
+        Ok(())
     }
 
     /// Whether it is the group of a subscription.

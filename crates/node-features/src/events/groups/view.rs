@@ -100,7 +100,7 @@ pub(super) fn add_details(
             },
         );
     }
-    for (key, tried) in live.failing.iter().filter(|(_, failing)| failing.tries > 0) {
+    for (key, tried) in live.failing.iter().filter(|(_, failing)| failing.waits()) {
         let first = live.events.iter().find(|(_, event)| event.key == *key);
         failing.insert(
             &**key,
@@ -128,7 +128,7 @@ pub(super) fn add_details(
     group.skipped = skipped.collect();
 }
 
-fn settings(settings: &Settings) -> wire::GroupSettings {
+pub(super) fn settings(settings: &Settings) -> wire::GroupSettings {
     let Settings { prefix, types, tags, key_tag, from, retry, stop_loops } = settings;
     let texts = |names: &[Box<str>]| names.iter().map(|name| name.to_string()).collect();
     wire::GroupSettings {

@@ -1,12 +1,13 @@
 //! The background task of the event store, which runs from `Events::begin_maintenance` until the
 //! store closes.
 //!
-//! It deletes the events that retention rules have expired, returns the disk space of deleted
-//! events, and watches the clock. It works in small batches with pauses, so that requests are not
-//! delayed. To "cut" a stream means to delete its events before a version.
+//! It deletes the events that retention rules have expired and no consumer group needs, returns the
+//! disk space of deleted events, and watches the clock. It works in small batches with pauses, so
+//! that requests are not delayed. To "cut" a stream means to delete its events before a version.
 
 use std::{
     ops::ControlFlow,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -20,7 +21,7 @@ use handfast_wire::RetentionRule;
 use tokio::time::{sleep, timeout};
 
 use super::{clock::ClockWatch, retention::Target};
-use crate::events::{Events, reading::pages::version_after};
+use crate::events::{Events, Groups, groups::Needs, reading::pages::version_after};
 
 const TICK: Duration = Duration::from_secs(1);
 const AFTER_FAILURE: Duration = Duration::from_secs(60);
@@ -30,26 +31,28 @@ const PAUSE_FACTOR: u32 = 20;
 /// times as many cuts, so users' cuts are not refused.
 const STREAMS: usize = 1_000;
 const CUTS: usize = 256;
+/// For so long, the groups are not asked again which events they need.
+const NEEDS_KEPT_FOR: Duration = Duration::from_millis(100);
 /// Most time for reclaiming before retention has its turn again.
 const RECLAIM_FOR: Duration = Duration::from_secs(5);
 
 /// Runs until the store is closed.
-pub(crate) async fn maintain(events: Events) {
+pub(crate) async fn maintain(events: Events, groups: Groups) {
     let mut ending = events.ending();
     tokio::select! {
         biased;
         _ = ending.wait_for(|ending| *ending) => {}
-        () = run(&events) => {}
+        () = run(&events, &groups) => {}
     }
 }
 
-async fn run(events: &Events) {
+async fn run(events: &Events, groups: &Groups) {
     let mut clock = ClockWatch::default();
     let mut expire_at = Instant::now();
     let mut reclaim_at = Instant::now();
     while events.open_store().map(|store| clock.look(store)).is_ok() {
         if Instant::now() >= expire_at {
-            let pause = expire(events).await.map(|searched| searched * PAUSE_FACTOR);
+            let pause = expire(events, groups).await.map(|searched| searched * PAUSE_FACTOR);
             expire_at = next_time(pause, "expired events were not deleted");
         }
         if Instant::now() >= reclaim_at {
@@ -77,16 +80,24 @@ async fn reclaim(events: &Events) -> Result<(), Problem> {
 }
 
 /// Applies all rules once. Returns how long it has searched.
-async fn expire(events: &Events) -> Result<Duration, Problem> {
+async fn expire(events: &Events, groups: &Groups) -> Result<Duration, Problem> {
     let targets = events
         .blocking(|events, _| Vec::from_iter(events.retention().rules().by_target.keys().cloned()));
-    let mut searched = Duration::ZERO;
-    for target in targets.await? {
+    let (targets, mut searched) = (targets.await?, Duration::ZERO);
+    if targets.is_empty() {
+        return Ok(searched);
+    }
+    let mut needs = (Arc::new(groups.needs().await?), Instant::now());
+    for target in targets {
         let mut after = Some(String::new());
         while let Some(from) = after {
-            let target = target.clone();
-            let part =
-                events.blocking(move |events, store| expire_part(events, store, &target, &from));
+            // A pass can be long, and a group that is created meanwhile needs its events too.
+            if needs.1.elapsed() > NEEDS_KEPT_FOR {
+                needs = (Arc::new(groups.needs().await?), Instant::now());
+            }
+            let (target, needs) = (target.clone(), Arc::clone(&needs.0));
+            let part = events
+                .blocking(move |events, store| expire_part(events, store, &needs, &target, &from));
             let part = part.await??;
             (after, searched) = (part.next, searched + part.searched);
             let erased = async {
@@ -116,6 +127,7 @@ struct Expired {
 fn expire_part(
     events: &Events,
     store: &dyn NodeStore,
+    needs: &Needs,
     target: &Target,
     after: &str,
 ) -> Result<Expired, Problem> {
@@ -134,7 +146,11 @@ fn expire_part(
         if rules.target_of(&name).as_ref() != Some(target) {
             continue;
         }
-        let before = first_kept(store, &name, stream, rule.max_count, expired_to);
+        let mut before = first_kept(store, &name, stream, rule.max_count, expired_to);
+        if before > stream.first {
+            // Nothing tells whether a damaged event is handled.
+            before = needs.first_needed(store, &name, before).unwrap_or(0);
+        }
         if before > stream.first {
             changes.push(Change::Cut { stream: name.clone(), before });
         }

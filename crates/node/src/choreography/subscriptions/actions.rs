@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::{
     message::Message,
+    runs::Turn,
     subscriber::{Handled, NotHandled, Subscriber},
 };
 
@@ -18,11 +19,13 @@ impl Subscriber {
     pub(super) async fn act(
         &self,
         message: &Message,
+        turn: Turn,
         patience: Option<Duration>,
     ) -> Result<Handled, NotHandled> {
         let (mut backoff, mut shown) = (Backoff::new(), None);
         loop {
-            let acted = timeout(patience.unwrap_or(Duration::MAX), self.act_once(message)).await;
+            let acted =
+                timeout(patience.unwrap_or(Duration::MAX), self.act_once(message, turn)).await;
             let why = match acted.unwrap_or_else(|_| Err(NotHandled::Failed("it is slow".into()))) {
                 Err(NotHandled::Later(why)) => why,
                 result => return result,
@@ -45,14 +48,18 @@ impl Subscriber {
         }
     }
 
-    async fn act_once(&self, message: &Message) -> Result<Handled, NotHandled> {
+    async fn act_once(&self, message: &Message, turn: Turn) -> Result<Handled, NotHandled> {
         if !self.wants(message)? {
             return Ok(Handled::Ignored);
         }
         let fill = |template: &str| message.fill(template).map_err(NotHandled::Failed);
         match &self.settings.action {
-            Action::Run { saga, gid: Some(gid) } => self.run(saga, &fill(gid)?, message).await,
-            Action::Run { saga, gid: None } => self.run(saga, &self.own_id(message), message).await,
+            Action::Run { saga, gid: Some(gid) } => {
+                self.run(saga, &fill(gid)?, message, turn).await
+            }
+            Action::Run { saga, gid: None } => {
+                self.run(saga, &self.own_id(message), message, turn).await
+            }
             Action::Signal { name, gid } => self.signal(name, &fill(gid)?, message).await,
             Action::Append { stream } => self.append(&fill(stream)?, message).await,
             Action::Publish { .. } => unreachable!("a relay publishes whole batches"),
@@ -65,13 +72,13 @@ impl Subscriber {
         gid.as_ref().map_or_else(|| Some(self.own_id(message)), |gid| message.fill(gid).ok())
     }
 
-    /// Messages with the same order key are acted on one after the other. `key` is the broker's.
-    pub(super) fn order_key(&self, message: &Message, key: Option<&String>) -> String {
+    /// Messages with the same order key are acted on one after the other.
+    pub(super) fn order_key(&self, message: &Message) -> String {
         let target = match &self.settings.action {
             Action::Append { stream: template } | Action::Signal { gid: template, .. } => {
                 message.fill(template).ok()
             }
-            Action::Run { gid, .. } => key.cloned().or_else(|| message.fill(gid.as_ref()?).ok()),
+            Action::Run { gid, .. } => gid.as_ref().and_then(|gid| message.fill(gid).ok()),
             Action::Publish { .. } => None,
         };
         target.unwrap_or_else(|| message.digest())

@@ -1,6 +1,6 @@
 //! Reads a broker. A batch is acknowledged when each of its messages is acted on or held.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use handfast_brokers::{Broker, Consumer, Incoming, Start};
 use handfast_node_base::platform::backoff::Backoff;
@@ -12,16 +12,15 @@ use super::{
     lag,
     message::{Message, is_tombstone},
     notes::StartNote,
+    runs::{PATIENCE, Turn},
     subscriber::{Handled, NotHandled, Subscriber},
 };
 
 const BATCH: usize = 256;
-/// A run that is still open after this time is held, so that the next batch need not wait for it.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Consumes for as long as the node may act.
 pub(super) async fn run(subscriber: Arc<Subscriber>) {
-    let mut backoff = Backoff::new();
+    let (mut backoff, mut is_gap_accepted) = (Backoff::new(), false);
     loop {
         subscriber.context.ownership.until_active().await;
         // Without its group, nobody would see a held message. The worker tells why it is missing.
@@ -29,7 +28,8 @@ pub(super) async fn run(subscriber: Arc<Subscriber>) {
             backoff.wait().await;
             continue;
         };
-        let Err(why) = consume(&subscriber, created_at_ms, &mut backoff).await;
+        let Err(why) =
+            consume(&subscriber, created_at_ms, &mut is_gap_accepted, &mut backoff).await;
         lag::forget(&subscriber);
         let why = format!("{} is not read: {why}", subscriber.origin());
         subscriber.stumble(SubscriptionPart::Broker, why, &mut backoff).await;
@@ -39,19 +39,29 @@ pub(super) async fn run(subscriber: Arc<Subscriber>) {
 async fn consume(
     subscriber: &Arc<Subscriber>,
     group_created_at_ms: u64,
+    is_gap_accepted: &mut bool,
     backoff: &mut Backoff,
 ) -> Result<Infallible, String> {
     let Subscriber { settings, transactions, notes, .. } = &**subscriber;
     let broker = subscriber.broker(settings.broker.as_deref().unwrap_or_default())?;
     let name = format!("handfast-{}-{}", transactions.coordinator().cluster(), settings.name);
     let note = notes.read(&settings.name).await?;
-    let consumer = if settings.start == GroupStart::End {
+    if !note.is_new && !*is_gap_accepted {
+        *is_gap_accepted = subscriber.accept_gap(&*broker, &name).await?;
+    }
+    // A subscription that begins anew may find the consumer of an earlier one.
+    if note.is_new || *is_gap_accepted {
+        broker.skip_removed(&settings.from, &name).await.map_err(|why| why.to_string())?;
+    }
+    let consumer = if settings.start == Some(GroupStart::End) {
         let end = first_end(subscriber, &*broker, note.start, group_created_at_ms).await?;
         broker.subscribe_after(&settings.from, &name, &end).await
     } else {
         broker.subscribe(&settings.from, &name, Start::Oldest).await
     };
     let consumer = consumer.map_err(|why| why.to_string())?;
+    *is_gap_accepted = false;
+    notes.change(&settings.name, |note| note.is_new = false).await?;
     subscriber.goes_on(SubscriptionPart::Broker);
     let (meter, ids) = (consumer.meter(), GivenIds::new(subscriber, note.given));
     tokio::select! {
@@ -135,7 +145,8 @@ async fn handle(
         let is_ignored = message.as_ref().is_ok_and(|it| matches!(subscriber.wants(it), Ok(false)));
         let stopped =
             cycle.map(WhyParked::Loop).or(doubt.filter(|_| !is_ignored).map(WhyParked::InDoubt));
-        let key = message.as_ref().ok().map(|it| subscriber.order_key(it, incoming.key.as_ref()));
+        let key = subscriber.key_stream(&incoming);
+        let key = key.or_else(|| Some(subscriber.order_key(message.as_ref().ok()?)));
         by_key.entry(key).or_default().push((incoming, message, stopped));
     }
     let mut keys = Vec::new();
@@ -149,29 +160,42 @@ async fn handle(
 }
 
 async fn handle_key(subscriber: Arc<Subscriber>, messages: Vec<Read>) -> Result<(), NotHandled> {
+    let subscription = subscriber.name();
+    let key_stream = messages.first().and_then(|(incoming, ..)| subscriber.key_stream(incoming));
+    let turn = Turn { has_key: key_stream.is_some(), ..Turn::default() };
+    let mut is_behind_held = match &key_stream {
+        Some(stream) => subscriber.groups.has_unhandled(subscription, stream).await?,
+        None => false,
+    };
     for (incoming, message, stopped) in messages {
         let is_loop = matches!(stopped, Some(WhyParked::Loop(_)));
         let park = stopped.map(|(WhyParked::Loop(why) | WhyParked::InDoubt(why))| why);
-        let result = match (message, park.clone()) {
-            (Err(why), _) | (_, Some(why)) => Err(NotHandled::Failed(why)),
-            (Ok(message), None) => subscriber.act(&message, Some(PATIENCE)).await,
-        };
-        match result {
-            Ok(handled) => subscriber.count_handled(handled),
-            Err(NotHandled::Failed(why) | NotHandled::NeedsOperator(why)) => {
-                let (stream, is_new) = subscriber.hold(&incoming, park.as_deref()).await?;
-                let subscription = subscriber.name();
-                if is_new && is_loop {
-                    subscriber.groups.count_loop();
-                } else if is_new {
-                    tracing::info!(subscription, stream, why, "a message is held, and tried again");
-                } else {
-                    tracing::warn!(subscription, stream, why, "a duplicate failed, and is dropped");
+        let failure = match (message, park.clone()) {
+            (Err(why), _) | (_, Some(why)) => Some(why),
+            (Ok(it), None) if is_behind_held && !matches!(subscriber.wants(&it), Ok(false)) => None,
+            (Ok(message), None) => match subscriber.act(&message, turn, Some(PATIENCE)).await {
+                Ok(handled) => {
+                    subscriber.count_handled(handled);
+                    continue;
                 }
-                subscriber.count(if is_new { "held" } else { "repeated" }, 1);
+                Err(NotHandled::Waits(_)) => None,
+                Err(NotHandled::Failed(why) | NotHandled::NeedsOperator(why)) => Some(why),
+                Err(later) => return Err(later),
+            },
+        };
+        let (stream, is_new) = subscriber.hold(&incoming, park.as_deref()).await?;
+        is_behind_held = turn.has_key;
+        match failure {
+            Some(_) if is_new && is_loop => subscriber.groups.count_loop(),
+            Some(why) if is_new => {
+                tracing::info!(subscription, stream, why, "a message is held, and tried again");
             }
-            Err(later) => return Err(later),
+            Some(why) => {
+                tracing::warn!(subscription, stream, why, "a duplicate failed, and is dropped");
+            }
+            None => {}
         }
+        subscriber.count(if is_new { "held" } else { "repeated" }, 1);
     }
     Ok(())
 }

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use handfast_node_base::{
-    config::subscription_store::SubscriptionStore,
+    config::{Action, subscription_store::SubscriptionStore},
     problem::{Problem, codes},
 };
+use handfast_node_features::events::groups::SubscriptionPart;
 use handfast_wire::{self as wire, GroupSettings, GroupStart};
 
 use super::{
     held,
-    subscriber::{Subscriber, is},
+    subscriber::{NotHandled, Subscriber, is},
 };
 
 /// Leases need no renewing: the node is the only worker, and ends them when it joins again.
@@ -20,15 +21,15 @@ const WORKER: &str = "the node";
 
 impl Subscriber {
     /// Makes the group, or gives it the present settings. Ends the leases of an earlier worker.
-    pub(super) async fn join(&self) -> Result<(), Problem> {
+    pub(super) async fn join(&self) -> Result<(), NotHandled> {
         // A group's settings cannot be changed. This one keeps the position while it is replaced.
         let (name, spare) = (self.name(), self.store().spare_group());
-        let (group, moving) = (self.group(name).await?, self.group(&spare).await?);
+        let (group, moving) = (self.groups.stored(name).await?, self.groups.stored(&spare).await?);
         match group {
             Some(group) if !is_ours(&group) => {
                 self.groups.reserve(name, false);
                 let why = "a group for other workers has the subscription's name: rename one";
-                return Err(Problem::new(&codes::GROUP_DIFFERS, why));
+                return Err(Problem::new(&codes::GROUP_DIFFERS, why).into());
             }
             Some(group) if group.settings == self.wanted(Some(group.settings.from)) => {
                 for wire::GroupLease { lease, .. } in group.leases {
@@ -48,22 +49,61 @@ impl Subscriber {
             None => self.create_group(moving).await?,
         }
         self.groups.reserve(name, true);
-        if self.group(&spare).await?.is_some() {
+        if self.groups.stored(&spare).await?.is_some() {
             self.groups.remove(&spare).await?;
         }
         Ok(())
     }
 
     /// Creates the missing group, at the position that an interrupted change has left, if any.
-    async fn create_group(&self, moving: Option<wire::ConsumerGroup>) -> Result<(), Problem> {
+    async fn create_group(&self, moving: Option<wire::ConsumerGroup>) -> Result<(), NotHandled> {
         let old_name = self.store().legacy_spare_group();
-        let old = self.group(&old_name).await?.filter(is_ours);
+        let old = self.groups.stored(&old_name).await?.filter(is_ours);
         let from = moving.as_ref().or(old.as_ref()).map(|group| group.settings.from);
-        self.groups.create_reserved(self.name(), self.wanted(from)).await?;
-        match old {
-            Some(_) => self.groups.remove(&old_name).await,
-            None => Ok(()),
+        if from.is_none() {
+            self.check_start().await?;
+            if self.settings.broker.is_some() {
+                let noted = self.notes.change(self.name(), |note| note.is_new = true).await;
+                noted.map_err(NotHandled::Later)?;
+            }
         }
+        self.groups.create_reserved(self.name(), self.wanted(from)).await?;
+        if old.is_some() {
+            self.groups.remove(&old_name).await?;
+        }
+        Ok(())
+    }
+
+    /// Keeps a new subscription from running sagas for old messages, unless its settings say so.
+    /// Under another name, it may have run them all.
+    async fn check_start(&self) -> Result<(), NotHandled> {
+        let (name, settings) = (self.name(), &self.settings);
+        if settings.start.is_some() || !matches!(settings.action, Action::Run { .. }) {
+            return Ok(());
+        }
+        let (has_history, other_cure) = match &settings.broker {
+            None => (
+                self.groups.has_history(name, self.history_to).await?,
+                ", or to a position: after a rename, the old group's position plus 1",
+            ),
+            Some(broker) => {
+                let broker = self.broker(broker).map_err(NotHandled::Later)?;
+                let unread =
+                    |why| NotHandled::Later(format!("{} is not read: {why}", self.origin()));
+                (broker.has_history(&settings.from).await.map_err(unread)?, "")
+            }
+        };
+        if !has_history {
+            return Ok(());
+        }
+        let why = format!(
+            "the subscription is new, and its source has old messages. Set \
+             `subscriptions.{name}.start` to `start` to run a saga for each of them, to `end` for \
+             none{other_cure}. Then restart the node"
+        );
+        self.groups.set_trouble(name, SubscriptionPart::Group, Some(why));
+        // Only a restart changes the settings.
+        std::future::pending().await
     }
 
     /// Where a group with other settings goes on.
@@ -80,11 +120,15 @@ impl Subscriber {
         Err(Problem::new(&codes::GROUP_DIFFERS, why))
     }
 
-    fn wanted(&self, from: Option<GroupStart>) -> GroupSettings {
+    pub(super) fn wanted(&self, from: Option<GroupStart>) -> GroupSettings {
         let settings = &self.settings;
         let (prefix, types, start) = match settings.broker {
             Some(_) => (self.store().held_prefix(), vec![held::HELD.into()], GroupStart::Start),
-            None => (settings.from.clone(), settings.types.clone(), settings.start),
+            None => (
+                settings.from.clone(),
+                settings.types.clone(),
+                settings.start.unwrap_or(GroupStart::Start),
+            ),
         };
         let retry = SubscriptionStore::group_retry(settings.attempts);
         let from = from.unwrap_or(start);
@@ -93,15 +137,8 @@ impl Subscriber {
 
     /// When the group was created, if it is known to be there with the present settings.
     pub(super) async fn group_created_at_ms(&self) -> Option<u64> {
-        let group = self.group(self.name()).await.ok()??;
+        let group = self.groups.stored(self.name()).await.ok()??;
         (group.settings == self.wanted(Some(group.settings.from))).then_some(group.created_at_ms)
-    }
-
-    async fn group(&self, name: &str) -> Result<Option<wire::ConsumerGroup>, Problem> {
-        match self.groups.show(name, wire::FailingFilter::default()).await {
-            Err(problem) if is(&problem, &codes::NO_SUCH_GROUP) => Ok(None),
-            group => group.map(Some),
-        }
     }
 
     /// Waits for the next events.

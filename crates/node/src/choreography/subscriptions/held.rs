@@ -1,13 +1,17 @@
 //! Keeps a broker's message in the event store, where the subscription's group retries it.
 //!
-//! Each message has a stream of its own, so it blocks no other. One that is too long for an event
-//! is stored in parts first.
+//! The messages that run sagas share a stream if they have the same key, so the group keeps their
+//! order. Any other message has a stream of its own, and blocks none. One that is too long for an
+//! event is stored in parts first.
 
 use std::fmt::Display;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use handfast_brokers::Incoming;
-use handfast_node_base::problem::{Problem, codes};
+use handfast_node_base::{
+    config::{Action, subscription_store::SubscriptionStore},
+    problem::{Problem, codes},
+};
 use handfast_wire::{self as wire, RawJson};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -20,6 +24,8 @@ use super::{
 pub(super) const HELD: &str = "MessageHeld";
 /// The key of `metadata` that says why a message is parked without an attempt.
 pub(super) const PARKED: &str = "parked";
+/// Follows the held prefix in the stream of a key. No digest begins so.
+const KEY: &str = "key-";
 const PART: &str = "MessagePart";
 /// As a JSON string, a part is at most twice as long, and still fits an event.
 const PART_BYTES_MAX: usize = 256 << 10;
@@ -42,6 +48,17 @@ struct Held {
 }
 
 impl Subscriber {
+    /// The stream in which the messages with this one's key wait, if they keep their order.
+    pub(super) fn key_stream(&self, incoming: &Incoming) -> Option<String> {
+        let key = incoming.key.as_ref().filter(|key| !key.is_empty())?;
+        let runs_sagas = matches!(self.settings.action, Action::Run { .. });
+        runs_sagas.then(|| self.store().held_prefix() + KEY + &digest(&[key.as_bytes()]))
+    }
+
+    pub(super) fn is_key_stream(&self, stream: &str) -> bool {
+        stream.strip_prefix(&self.store().held_prefix()).is_some_and(|it| it.starts_with(KEY))
+    }
+
     /// Stores a message, unless it is there. Returns its stream, and whether it is new. With a
     /// reason to `park` it, it is not tried.
     pub(super) async fn hold(
@@ -51,7 +68,8 @@ impl Subscriber {
     ) -> Result<(String, bool), Problem> {
         let read = self.read(incoming);
         let id = read.map_or_else(|_| given_id(incoming), |message| message.digest());
-        let stream = self.store().held_prefix() + &digest(&[id.as_bytes(), &incoming.body]);
+        let own = self.store().held_prefix() + &digest(&[id.as_bytes(), &incoming.body]);
+        let stream = self.key_stream(incoming).unwrap_or_else(|| own.clone());
         let Incoming { id, place, key, content_type, headers, properties, body, .. } =
             incoming.clone();
         let (base64, body) = match str::from_utf8(&body) {
@@ -65,7 +83,7 @@ impl Subscriber {
             data = RawJson::of(&serde_json::json!({ "parts": parts })).map_err(defect)?;
         }
         let metadata = park.map(parked).unwrap_or_default();
-        let event = wire::NewEvent { metadata, ..event(&stream, HELD, stream.clone(), data) };
+        let event = wire::NewEvent { metadata, ..event(&stream, HELD, own, data) };
         match self.append_one(event).await {
             // It came before, with other headers or from another place.
             Err(problem) if is(&problem, &codes::EVENTS_CONFLICT) => Ok((stream, false)),
@@ -74,7 +92,9 @@ impl Subscriber {
     }
 
     async fn hold_parts(&self, json: &str) -> Result<String, Problem> {
-        let stream = format!("{}{}:parts", self.store().held_prefix(), digest(&[json.as_bytes()]));
+        let stream = self.store().held_prefix()
+            + &digest(&[json.as_bytes()])
+            + SubscriptionStore::PARTS_SUFFIX;
         let mut rest = json;
         while !rest.is_empty() {
             let (part, after) = rest.split_at(rest.floor_char_boundary(PART_BYTES_MAX));

@@ -14,6 +14,9 @@ pub(super) struct Note {
     pub start: Option<StartNote>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub given: Vec<GivenId>,
+    /// It has not subscribed at its broker yet, so the broker is right not to know it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_new: bool,
 }
 
 /// What `start = "end"` has meant. A broker forgets its consumers when a destination is made again.

@@ -1,7 +1,7 @@
 //! Parks a broker's messages without ever filling the group, which would then try no others.
 //!
 //! Messages for which no key is left are copied to the end of one shared stream. A parked key takes
-//! the same room, however many events it has.
+//! the same room, however many events it has. A message that later ones wait for is never moved.
 
 use handfast_core::group::PARKED_MAX;
 use handfast_node_base::problem::Problem;
@@ -26,12 +26,15 @@ impl Subscriber {
     pub(super) fn why_parked(&self, event: &StoredEvent) -> Option<String> {
         self.settings.broker.as_ref()?;
         let why = field(&event.metadata, held::PARKED)?;
-        (!self.is_retried_by_operator(event)).then_some(why)
+        (self.is_gap(event) || !self.is_retried_by_operator(event)).then_some(why)
     }
 
     pub(super) fn is_retried_by_operator(&self, event: &StoredEvent) -> bool {
         let retried = self.groups.retried(self.name(), &event.stream);
-        retried.is_some_and(|retried| retried.last >= event.position)
+        retried.is_some_and(|retried| match self.is_overflow(event) {
+            true => retried.last >= event.position,
+            false => retried.position == event.position,
+        })
     }
 
     /// Parks a held message, after its last attempt or before that. Returns whether the lease still
@@ -48,6 +51,7 @@ impl Subscriber {
         let turn = self.parking.lock().await;
         let has_key = match self.is_overflow(&event) {
             true => !was_last_attempt,
+            false if self.is_key_stream(&event.stream) || self.is_gap(&event) => true,
             false => self.groups.parked_beside(name, self.overflow()).await? < OWN_KEYS_MAX,
         };
         if has_key {

@@ -155,8 +155,8 @@ impl Relay<'_> {
                     Err(NotHandled::Failed(why) | NotHandled::NeedsOperator(why)) => {
                         _ = failure.insert((position, why))
                     }
-                    Err(NotHandled::Later(why)) => {
-                        batch.waiting.insert(key, why);
+                    Err(later) => {
+                        batch.waiting.insert(key, later.to_string());
                         // Else each further destination could take the time of a whole call.
                         if self.takes_nothing().await {
                             break;
@@ -181,9 +181,8 @@ impl Relay<'_> {
         if waits && !batch.stops_all {
             let reasons = batch.waiting.clone();
             subscriber.groups.postpone(subscriber.name(), lease, reasons, POSTPONED_MS).await?;
-        } else {
-            subscriber.done(lease, Vec::new(), true).await?;
         }
+        subscriber.done(lease, Vec::new(), true).await?;
         Ok(batch)
     }
 
@@ -267,7 +266,10 @@ impl Relay<'_> {
     /// Counts a message that the broker has confirmed, unless it lacks a queue that it needs.
     fn count(&mut self, to: &str, is_routed: bool) -> Result<(), Failure> {
         if !is_routed && (to == self.to || self.subscriber.settings.relayed.parks_unrouted) {
-            return Err(Failure::Refused(format!("no queue is bound to `{to}`: bind one")));
+            let other_cure = if to == self.to { "" } else { ", or set `unrouted = \"skip\"`" };
+            return Err(Failure::Refused(format!(
+                "no queue is bound to `{to}`: bind one{other_cure}"
+            )));
         }
         if !is_routed && self.unrouted.len() < DESTINATIONS_MAX && self.unrouted.insert(to.into()) {
             let subscription = self.subscriber.name();

@@ -1,5 +1,7 @@
 //! Runs a saga for a message, or signals one.
 
+use std::time::Duration;
+
 use handfast_node_base::{
     config::Action,
     platform::{backoff::Backoff, context::Unlimited, numbers, retry_gids::TRIES_MAX},
@@ -9,15 +11,33 @@ use handfast_node_coordinator::next_try::TryStarter::Subscription;
 use handfast_node_features::events::EVENTS;
 use handfast_wire::{self as wire, AcknowledgementStatus};
 use serde_json::{Value, json};
+use tokio::time::{Instant, timeout};
 
 use super::{
     message::Message,
     subscriber::{Handled, NotHandled, Subscriber, is},
+    waits::{Obstacle, OpenRun},
 };
 use crate::{
     choreography::retried_runs::{Fate, NextStep, RetriedRuns, RunFailure, fate},
     sagas::{Caused, Definitions, Start, StartOrigin},
 };
+
+/// So long a message waits in memory for the fate of its run, and then on disk.
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+/// The same for a run whose fate is known, and which still holds up its key.
+const PATIENCE_FOR_END: Duration = Duration::from_secs(1);
+
+/// How a message stands among the others of its key.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Turn {
+    /// Whether later messages wait for its run.
+    pub has_key: bool,
+    /// Whether it has waited on disk before, and returns there at once if its run is open.
+    pub has_waited: bool,
+    /// As [`OpenRun::own_try`].
+    pub own_try: Option<usize>,
+}
 
 impl From<RunFailure> for NotHandled {
     fn from(RunFailure { why, is_permanent }: RunFailure) -> Self {
@@ -32,6 +52,7 @@ impl Subscriber {
         saga: &str,
         first: &str,
         message: &Message,
+        turn: Turn,
     ) -> Result<Handled, NotHandled> {
         let input = match numbers::exact(message.data.text()) {
             Ok(Value::Null) => json!({}),
@@ -40,7 +61,10 @@ impl Subscriber {
         // A gid of the user's may be that of many messages, over a long time.
         let is_given = matches!(self.settings.action, Action::Run { gid: Some(_), .. });
         let mut runs = RetriedRuns::new(&self.transactions, first, Subscription);
-        if is_given || runs.may_have_later_try().await? {
+        runs.until = Some(Instant::now() + if turn.has_waited { Duration::ZERO } else { PATIENCE });
+        if let Some(number) = turn.own_try {
+            (runs.number, runs.has_begun) = (number, true);
+        } else if is_given || runs.may_have_later_try().await? {
             runs.go_to_known((1..=TRIES_MAX).collect()).await?;
         }
         let check = |run: &wire::TransactionView, is_new: bool| {
@@ -58,11 +82,12 @@ impl Subscriber {
                 Err(NotHandled::Failed(why()))
             }
         };
-        loop {
+        let fate = loop {
             match runs.next(&check).await? {
                 NextStep::Begin(gid) => {
                     self.groups.note_run(&gid, saga, &message.id);
-                    self.begin(saga, &gid, &input, message).await?;
+                    let begun = timeout(PATIENCE, self.begin(saga, &gid, &input, message)).await;
+                    begun.map_err(|_| waits(&runs, Obstacle::Running))??;
                 }
                 NextStep::GiveUp(failure) => {
                     let why = format!("no run is left: {}", failure.why);
@@ -71,11 +96,21 @@ impl Subscriber {
                 NextStep::Settled(Fate::Again(failure) | Fate::Blocked(failure)) => {
                     return Err(failure.into());
                 }
-                NextStep::Settled(_) if !runs.has_begun => return Ok(Handled::Repeated),
-                NextStep::Settled(Fate::Aborted) => return Ok(Handled::Aborted),
-                NextStep::Settled(_) => return Ok(Handled::Done),
+                NextStep::Settled(fate) => break fate,
             }
+        };
+        if matches!(fate, Fate::Open) {
+            let obstacle = runs.settled.as_ref().and_then(Obstacle::of);
+            return Err(waits(&runs, obstacle.unwrap_or(Obstacle::Running)));
         }
+        if turn.has_key {
+            wait_for_end(&mut runs, turn).await?;
+        }
+        Ok(match fate {
+            _ if !runs.has_begun => Handled::Repeated,
+            Fate::Aborted => Handled::Aborted,
+            _ => Handled::Done,
+        })
     }
 
     /// Begins a run. Returns when its fate may be known.
@@ -164,6 +199,24 @@ impl Subscriber {
             runs.number += 1;
         }
     }
+}
+
+/// Returns when the next run of the key may begin, if that is soon.
+async fn wait_for_end(runs: &mut RetriedRuns<'_>, turn: Turn) -> Result<(), NotHandled> {
+    let (mut backoff, until) = (Backoff::new(), Instant::now() + PATIENCE_FOR_END);
+    while let Some(obstacle) = runs.settled.as_ref().and_then(Obstacle::of) {
+        if turn.has_waited || obstacle == Obstacle::Stuck || Instant::now() >= until {
+            return Err(waits(runs, obstacle));
+        }
+        backoff.wait().await;
+        runs.settled = runs.find().await?;
+    }
+    Ok(())
+}
+
+fn waits(runs: &RetriedRuns<'_>, obstacle: Obstacle) -> NotHandled {
+    let own_try = runs.has_begun.then_some(runs.number);
+    NotHandled::Waits(OpenRun { gid: runs.gid(), obstacle, own_try })
 }
 
 /// The version may differ: a message can come again after a new one was applied.

@@ -17,7 +17,12 @@ use handfast_wire as wire;
 use prometheus_client::metrics::{counter::Counter, family::Family};
 use tokio::sync::oneshot;
 
-use super::{attributes, message::Message, notes::Notes};
+use super::{
+    attributes,
+    message::Message,
+    notes::Notes,
+    waits::{OpenRun, Waits},
+};
 use crate::sagas::Definitions;
 
 /// A failure of the node is shown as trouble once the pauses are this long. Most pass before.
@@ -38,6 +43,9 @@ pub(super) struct Subscriber {
     pub notes: Notes,
     /// Held while a broker's message is given one of the keys that the group can park.
     pub parking: tokio::sync::Mutex<()>,
+    pub waits: Waits,
+    /// The last position of the event store when the node started.
+    pub history_to: u64,
 }
 
 /// What became of a message that needs nothing more.
@@ -62,6 +70,8 @@ pub(super) enum NotHandled {
     Failed(String),
     /// The message is parked, however many attempts are left.
     NeedsOperator(String),
+    /// Its run goes on, and the later messages of its key wait. It counts as no attempt.
+    Waits(OpenRun),
 }
 
 impl From<Problem> for NotHandled {
@@ -77,8 +87,10 @@ impl From<Problem> for NotHandled {
 
 impl std::fmt::Display for NotHandled {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (Self::Later(why) | Self::Failed(why) | Self::NeedsOperator(why)) = self;
-        f.write_str(why)
+        match self {
+            Self::Later(why) | Self::Failed(why) | Self::NeedsOperator(why) => f.write_str(why),
+            Self::Waits(run) => run.fmt(f),
+        }
     }
 }
 

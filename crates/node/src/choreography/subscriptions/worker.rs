@@ -14,6 +14,7 @@ use handfast_wire::{StoredEvent, TakenEvent};
 use super::{
     message::Message,
     relay,
+    runs::Turn,
     subscriber::{Handled, NotHandled, Subscriber},
 };
 use crate::choreography::retried_runs::{Fate, RetriedRuns};
@@ -45,9 +46,10 @@ async fn work(
     }
     // A slow key holds up no other, so the next events are taken before all are handled.
     let (mut keys, mut next) = (FuturesUnordered::new(), Box::pin(subscriber.take(BATCH)));
-    let mut bytes_in_hand = 0;
+    let (mut bytes_in_hand, mut watching) = (0, Box::pin(subscriber.watch_waits()));
     loop {
         tokio::select! {
+            never = &mut watching => match never {},
             taken = &mut next, if keys.len() < KEYS_MAX && bytes_in_hand < BYTES_MAX => {
                 let ((lease, events), mut by_key) = (taken?, BTreeMap::<_, Vec<_>>::new());
                 for taken in events {
@@ -76,15 +78,21 @@ async fn handle_key(
     events: Vec<TakenEvent>,
 ) -> Result<(), NotHandled> {
     let mut done = Vec::new();
-    for TakenEvent { event, tries, .. } in events {
+    for TakenEvent { key, event, tries } in events {
         let position = event.position;
+        let awaited = subscriber.waits.end(&key, position);
+        let turn = Turn {
+            has_key: subscriber.settings.broker.is_none() || subscriber.is_key_stream(&key),
+            has_waited: awaited.is_some(),
+            own_try: awaited.and_then(|run| run.own_try),
+        };
         let is_last = tries + 1 >= subscriber.settings.attempts || subscriber.is_overflow(&event);
         let parked = subscriber.why_parked(&event);
         let was_tried = parked.is_none();
         let held = subscriber.settings.broker.is_some().then(|| event.clone());
         let result = match parked {
             Some(why) => Err(NotHandled::NeedsOperator(why)),
-            None => handle(&subscriber, event).await,
+            None => handle(&subscriber, event, turn).await,
         };
         let (why, needs_operator) = match result {
             Ok(handled) => {
@@ -94,6 +102,10 @@ async fn handle_key(
             }
             Err(NotHandled::NeedsOperator(why)) => (why, true),
             Err(NotHandled::Failed(why)) => (why, false),
+            Err(NotHandled::Waits(run)) => {
+                subscriber.done(&lease, done, false).await?;
+                return Ok(subscriber.postpone(&lease, (key, position), run).await?);
+            }
             Err(later) => return Err(later),
         };
         subscriber.done(&lease, std::mem::take(&mut done), false).await?;
@@ -116,7 +128,11 @@ async fn handle_key(
     Ok(subscriber.done(&lease, done, false).await?)
 }
 
-async fn handle(subscriber: &Subscriber, event: StoredEvent) -> Result<Handled, NotHandled> {
+async fn handle(
+    subscriber: &Subscriber,
+    event: StoredEvent,
+    mut turn: Turn,
+) -> Result<Handled, NotHandled> {
     let message = match subscriber.settings.broker {
         Some(_) => {
             let incoming = subscriber.held(&event).await?;
@@ -124,15 +140,17 @@ async fn handle(subscriber: &Subscriber, event: StoredEvent) -> Result<Handled, 
             // It was judged when it came. After a restart, its chain begins here.
             subscriber.groups.loops_in(&[message.seen()]).await?;
             // Its first run began before it was held, and may still be open.
-            if !subscriber.is_retried_by_operator(&event)
+            if turn.own_try.is_none()
+                && !subscriber.is_retried_by_operator(&event)
                 && let Some(first) = subscriber.first_gid(&message)
             {
                 let mut runs = RetriedRuns::new(&subscriber.transactions, &first, Subscription);
-                if let Some(Fate::Again(failure) | Fate::Blocked(failure)) =
-                    runs.wait_for_last().await?
-                    && failure.is_permanent
-                {
-                    return Err(failure.into());
+                match runs.go_to_last().await? {
+                    Some(Fate::Again(failure) | Fate::Blocked(failure)) if failure.is_permanent => {
+                        return Err(failure.into());
+                    }
+                    Some(Fate::Open) => turn.own_try = Some(runs.number),
+                    _ => {}
                 }
             }
             message
@@ -142,5 +160,5 @@ async fn handle(subscriber: &Subscriber, event: StoredEvent) -> Result<Handled, 
         }
         None => Message::of_event(event, &subscriber.own_source()),
     };
-    subscriber.act(&message, None).await
+    subscriber.act(&message, turn, None).await
 }
