@@ -17,6 +17,7 @@ mod order;
 pub(super) mod ordered;
 mod protocols;
 mod publishing;
+mod reply_timeouts;
 mod rerun;
 pub(super) mod start_checks;
 mod throttles;
@@ -40,12 +41,13 @@ use tokio::sync::Semaphore;
 
 use self::{
     backlog::TargetQueues, call_queue::CallQueue, lanes::Lanes, moving::MovingBlocks,
-    ordered::OrderedQueues, throttles::Throttles,
+    ordered::OrderedQueues, reply_timeouts::ReplyTimeouts, throttles::Throttles,
 };
 pub(crate) use self::{
     branches::within,
     lanes::WakeLanes,
     protocols::{PeerMessages, Protocols, Shard},
+    reply_timeouts::RepliesReadTo,
     throttles::BorrowSlots,
 };
 use super::{
@@ -70,6 +72,7 @@ pub(crate) struct Execution {
     /// reload may bring such a resource back.
     unconfigured_order: Mutex<BTreeMap<String, OrderedQueues>>,
     throttles: Throttles,
+    reply_timeouts: ReplyTimeouts,
     /// How many calls of one queue may wait in memory.
     window: usize,
     /// How many targets have sleeping calls.
@@ -111,6 +114,7 @@ impl Execution {
             by_resource: VersionedTable::new(BTreeMap::new()),
             unconfigured_order: Mutex::default(),
             throttles: Throttles::new(members),
+            reply_timeouts: ReplyTimeouts::new(members),
             window: runs.table().backlog_min().clamp(1, backlog::WINDOW_MAX),
             backlog_count: AtomicUsize::new(0),
             lanes: members.map(|_| Arc::default()),

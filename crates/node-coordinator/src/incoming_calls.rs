@@ -17,7 +17,7 @@ use super::{
         ChangeTransaction, ExchangeWithWorker, ListWorkers, ReadSnapshot, ShowTransaction, Survey,
         WaitForWorker,
     },
-    execution::{BorrowSlots, PeerMessages, WakeLanes},
+    execution::{BorrowSlots, PeerMessages, RepliesReadTo, WakeLanes},
     isolation::{
         AskLocks, CountRunsAhead, CutStep, FindLockHolder, FindSlotHolder, FirstInLine, GiveWay,
         KeepLocks, NextPlace, PollLocks, ReportWaits,
@@ -44,6 +44,9 @@ impl Transactions {
             ReportWaits::NAME => serve(body, |it: ReportWaits| it.at(isolation)).await,
             CheckLeased::NAME => serve(body, |it| isolation.leases().check_here(it)).await,
             AskLease::NAME => serve(body, |it| isolation.leases().ask_lease_here(it)).await,
+            RepliesReadTo::NAME => {
+                serve(body, |it: RepliesReadTo| ready(Ok(it.at(resources)))).await
+            }
             AskEvents::NAME => serve(body, |it| resources.ask_events(it)).await,
             ChangeEvents::NAME => serve(body, |it| resources.change_events(it)).await,
             ServerChanged::NAME => serve(body, |it| ready(Ok(recovery.server_changed(&it)))).await,

@@ -5,7 +5,11 @@
 //! A batch is acknowledged only when each of its replies is on disk or can never count, so a crash
 //! loses none. A reply that comes again changes nothing.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use handfast_brokers::{Consumer, Failure, Incoming, Meter, Start};
@@ -22,8 +26,8 @@ const BATCH_MAX: usize = 256;
 const PAUSE: Duration = Duration::from_millis(250);
 /// The longest wait before the next subscription.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
-/// How often the broker is asked whether a part of the replies cannot be read.
-const MEASURE_EVERY: Duration = Duration::from_secs(2);
+/// How often the broker is asked how far the replies are read. A timeout is late by up to this.
+const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
 /// The task that consumes the replies of one resource.
 struct ReplyConsumer {
@@ -70,10 +74,13 @@ impl ReplyConsumer {
         let cluster = self.api.runs.cluster();
         // No subscription has such a name. NATS allows no dots in it.
         let name = format!("handfast_replies-{cluster}-{}", self.resource.replace(['.', ':'], "_"));
+        // Steps whose replies the broker has removed time out, and must not stop the others.
+        let skipped = self.publisher.broker.skip_removed(&self.from, &name).await;
+        skipped.map_err(|why| self.report(&why))?;
         let subscribed = self.publisher.broker.subscribe(&self.from, &name, Start::Oldest).await;
         let consumer = subscribed.map_err(|why| self.report(&why))?;
         *self.publisher.replies_fault.lock() = None;
-        let watching = watch(Arc::clone(&self.publisher), consumer.meter());
+        let watching = watch(Arc::clone(&self.api), Arc::clone(&self.publisher), consumer.meter());
         tokio::select! {
             failed = self.read(consumer) => failed,
             never = watching => match never {},
@@ -154,14 +161,27 @@ impl ReplyConsumer {
     }
 }
 
-/// Shows a part of the replies that cannot be read, while the others are.
-async fn watch(publisher: Arc<Publisher>, meter: Option<Box<dyn Meter>>) -> Infallible {
+/// Notes how far the replies are read, and shows a part that cannot be read while the others are.
+async fn watch(
+    api: Arc<Api>,
+    publisher: Arc<Publisher>,
+    meter: Option<Box<dyn Meter>>,
+) -> Infallible {
     let Some(meter) = meter else { std::future::pending().await };
+    // Under steady traffic some replies always wait, so an earlier measure is caught up with.
+    let mut unreached = None;
     loop {
         tokio::time::sleep(MEASURE_EVERY).await;
-        if let Ok(progress) = meter.progress().await {
-            let fault = progress.trouble.map(|why| format!("some replies cannot be read: {why}"));
-            *publisher.replies_fault.lock() = fault;
+        let asked_ms = api.runs.now_ms();
+        let Ok(now) = meter.progress().await else { continue };
+        let fault = now.trouble.as_ref().map(|why| format!("some replies cannot be read: {why}"));
+        *publisher.replies_fault.lock() = fault;
+        for (at_ms, measure) in unreached.take().into_iter().chain([(asked_ms, now.clone())]) {
+            if now.has_read_all_of(&measure) {
+                publisher.replies_read_to_ms.store(at_ms, Ordering::Release);
+            } else {
+                unreached.get_or_insert((at_ms, measure));
+            }
         }
     }
 }

@@ -162,7 +162,11 @@ impl ScopedApi<'_> {
             (ReplyResult::Done, _) => Ok(Proof(bounded("output", output)?)),
         };
         let undo = op == ReplyOp::Undo;
-        let now_ms = self.arrival_ms(gid);
+        // While its timeout is held, the reply may have waited at the broker since before then.
+        let held =
+            |known: &Known| self.api.execution.held_timeout_ms(known, index_of(known, &branch)?);
+        let in_time_ms = known.as_ref().and_then(held).map_or(u64::MAX, |until_ms| until_ms - 1);
+        let now_ms = self.arrival_ms(gid).min(in_time_ms);
         if let (Ok(output), Some(known), false) = (&result, &known, undo)
             && let Some(at) = index_of(known, &branch)
             && known.plan.as_ref().is_some_and(|plan| {

@@ -247,6 +247,7 @@ impl Lifecycle {
         self.isolation.watch_locks(partition);
         self.isolation.watch_queued_runs(partition);
         execution::backlog::watch(&self.execution, partition);
+        self.execution.watch_reply_timeouts(partition);
         let execution = Arc::clone(&self.execution);
         let runs = Arc::clone(&self.runs);
         let on_effects = dispatch::dispatcher(Arc::clone(&execution), decided_at);

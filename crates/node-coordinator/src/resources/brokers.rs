@@ -8,7 +8,14 @@ mod destinations;
 mod message;
 mod reply;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use handfast_brokers::{self as brokers, Broker, Failure};
 use handfast_core::{
@@ -44,6 +51,8 @@ pub(crate) struct Publisher {
     pub(crate) replies: Option<String>,
     /// Why the node cannot read the replies, if it cannot.
     pub(crate) replies_fault: Mutex<Option<String>>,
+    /// Every reply that the broker had at this time has reached its transaction.
+    pub(crate) replies_read_to_ms: AtomicU64,
     destinations: Destinations,
     /// The destinations that settings and stored sagas name.
     named: Mutex<BTreeSet<String>>,
@@ -71,6 +80,7 @@ impl Publisher {
                 .map_err(|why| format!("resource `{name}`: {why}"))?,
             destinations: Destinations::new(within),
             named: Mutex::new(replies.iter().cloned().collect()),
+            replies_read_to_ms: AtomicU64::new(if replies.is_some() { 0 } else { u64::MAX }),
             replies,
             replies_fault: Mutex::default(),
         })
@@ -79,6 +89,10 @@ impl Publisher {
     /// Adds destinations to those that a check of the resource looks at.
     pub(crate) fn name(&self, destinations: impl IntoIterator<Item = String>) {
         self.named.lock().extend(destinations);
+    }
+
+    pub(crate) fn replies_read_to_ms(&self) -> u64 {
+        self.replies_read_to_ms.load(Ordering::Acquire)
     }
 
     /// Why the replies cannot be read, or a destination takes no messages.

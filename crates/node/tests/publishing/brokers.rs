@@ -30,6 +30,7 @@ macro_rules! on {
                 what_a_broker_would_not_take_is_refused_at_once,
                 an_edit_is_checked_as_a_request_is,
                 steps_go_by_command_and_reply,
+                a_timeout_waits_until_the_replies_are_read,
                 replies_that_cannot_be_read_are_reported
             );
         }
@@ -316,6 +317,53 @@ async fn steps_go_by_command_and_reply(bed: &Bed) {
     let node = bed.node(&flags).await;
     assert_eq!(ended(&node, "done").await.outcome, Outcome::Committed);
     assert_eq!(events_of(&node, "paid").await[0]["data"], 17);
+    node.close(Duration::ZERO).await;
+}
+
+async fn a_timeout_waits_until_the_replies_are_read(bed: &Bed) {
+    const MINUTE_MS: u64 = 60_000;
+    let missing = format!("{}-missing", bed.to);
+    let replies = format!("{}-replies", bed.to);
+    bed.broker.create(&replies).await.unwrap();
+    let node_reading = async |from: &str| {
+        bed.node(&[("resources.bus.replies", from), ("test_clock", "true")]).await
+    };
+    let mut service = bed.receiver().await;
+    let mut start = async |node: &Node, gid: &str, within_ms: u64| {
+        let pay = json!({"name": "pay", "resource": "bus", "kind": "step", "compensation": "none",
+            "reply_within_ms": within_ms, "retry": {"call_ms": 45_000, "within_ms": 600_000},
+            "do": {"message": {"type": "Do", "to": bed.to}}});
+        begin(node, json!({"gid": gid, "wait": "none", "branches": [pay]})).await.unwrap();
+        let waits = async || node.transactions().show(gid).await.unwrap().waiting.pop();
+        crate::found_within(LONG, waits).await;
+        service.next().await.0
+    };
+    let skip = async |node: &Node, minutes: u64| {
+        let by = read(json!({"by_ms": minutes * MINUTE_MS}));
+        node.advance_clock(&by).await.unwrap();
+    };
+
+    // The first node cannot read replies. The second one begins after both timeouts.
+    let node = node_reading(&missing).await;
+    let mut command = start(&node, "replied", 1_000).await;
+    command.headers.insert(0, ("handfast-reply-to".into(), replies.clone()));
+    start(&node, "silent", 1_000).await;
+    let until_ms = node.transactions().show("silent").await.unwrap().waiting[0].until_ms.unwrap();
+    node.close(Duration::ZERO).await;
+    bed.reply(&command, "done", "1").await;
+    let now = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap();
+    tokio::time::sleep(Duration::from_millis(until_ms).saturating_sub(now)).await;
+    let node = node_reading(&replies).await;
+    assert_eq!(ended(&node, "replied").await.outcome, Outcome::Committed);
+    assert_eq!(ended(&node, "silent").await.reason.unwrap().code, "reply_timeout");
+    node.close(Duration::ZERO).await;
+
+    let node = node_reading(&missing).await;
+    start(&node, "unread", 10 * MINUTE_MS).await;
+    skip(&node, 11).await;
+    assert_eq!(node.transactions().show("unread").await.unwrap().outcome, Outcome::Unknown);
+    skip(&node, 5).await;
+    assert_eq!(ended(&node, "unread").await.reason.unwrap().code, "reply_timeout");
     node.close(Duration::ZERO).await;
 }
 
