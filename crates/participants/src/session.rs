@@ -46,6 +46,8 @@ pub(crate) async fn await_own_rollback<F: Future<Output = Result<bool, Unreachab
 pub(crate) const ELSEWHERE: &str = "Handfast: this connection leads to another server or database \
                                     than the resource of the branch";
 pub(crate) const LATE: &str = "Handfast: the deadline of the transaction has passed";
+pub(crate) const READ_ONLY: &str =
+    "Handfast: this server is read-only like an old primary after a switch-over";
 pub(crate) const TAKEN: &str = "Handfast: another connection has this branch";
 
 /// The statements of a session branch. None has parameters.

@@ -1,10 +1,17 @@
 //! Read-only servers, switch-overs, and settings that hide what a branch must see.
 
-use handfast_core::vote::{Ack, Cause::Passing, Vote};
-use handfast_participants::{Claim, Level, Settings};
+use handfast_core::{
+    lease::LeaseId,
+    vote::{Ack, Cause::Passing, Vote},
+};
+use handfast_participants::{Claim, Level, Settings, leasing::LeaseTerms};
 use handfast_testkit::{Relay, host_and_port};
+use mysql_async::{Conn, prelude::Queryable};
 
-use super::{bed::Mysql, marks::servers};
+use super::{
+    bed::{Mysql, connect},
+    marks::servers,
+};
 use crate::conformance::{AMPLE, Bed, START, ask, branch, commit_work, no, own, plain, work, yes};
 
 /// The server itself would let an administrator write.
@@ -35,6 +42,42 @@ async fn a_read_only_server_takes_no_writes_from_any_user() {
         assert_eq!(bed.number(&marks).await, before);
         bed.sql("SET GLOBAL read_only = 0").await;
     }
+}
+
+/// The node hears nothing of a leased session, so its own statements must notice a switch-over.
+#[tokio::test]
+async fn an_administrator_commits_no_leased_session_at_a_read_only_server() {
+    let server = servers(1, &[]).remove(0);
+    let bed = Mysql::new(server.url.clone()).await;
+    let db = bed.open(|_| {});
+    db.check().await;
+    let lease = LeaseId { epoch: 1, count: 1 };
+    let terms = LeaseTerms { lease, gid_prefix: "g".into(), lock: Some(1) };
+    let leased = db.leasing().unwrap().templates(terms).await.unwrap();
+    let deadline = (leased.clock_ms + 600_000).to_string();
+    let send = async |app: &mut Conn, number: &str, texts: &[String]| {
+        for text in texts {
+            let text = text.replace("{{number}}", number).replace("{{deadline}}", &deadline);
+            let text = text.replace("{{first}}", "a").replace("{{second}}", "");
+            app.query_drop(text.replace("{{index}}", "0")).await.map_err(|it| it.to_string())?;
+        }
+        Ok::<_, String>(())
+    };
+    let mut app = connect(&bed.url, Some(bed.db.clone())).await;
+    for (number, end) in [("1000", &leased.decide), ("1001", &leased.sql.prepare)] {
+        send(&mut app, number, &leased.sql.begin).await.unwrap();
+        app.query_drop("UPDATE t SET v = v + 1 WHERE id = 1").await.unwrap();
+        bed.sql("SET GLOBAL read_only = 1").await;
+        assert!(send(&mut app, number, end).await.unwrap_err().contains("read-only"));
+        send(&mut app, number, &leased.sql.rollback).await.unwrap();
+        for begin in
+            [&leased.sql.begin, &leased.quick_begin].into_iter().filter(|it| !it.is_empty())
+        {
+            assert!(send(&mut app, "1002", begin).await.unwrap_err().contains("read-only"));
+        }
+        bed.sql("SET GLOBAL read_only = 0").await;
+    }
+    assert_eq!(bed.value(1).await, Some(START));
 }
 
 #[tokio::test]

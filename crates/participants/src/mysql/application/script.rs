@@ -9,11 +9,11 @@ use crate::{
     SessionSql,
     leasing::{DEADLINE, SECOND, WITH},
     mysql::{
-        connect::Server,
+        connect::{IS_READ_ONLY, Server},
         marker::{Form, Marker, NO_GID},
         xa,
     },
-    session::{ELSEWHERE, LATE, TAKEN, gate},
+    session::{ELSEWHERE, LATE, READ_ONLY, TAKEN, gate},
 };
 
 const ATTACHED: &str = "Handfast: close this connection; xa_detach_on_prepare is off";
@@ -76,6 +76,7 @@ impl Script<'_> {
         let (id, place, expected) = (self.id, place(self.server), self.place);
         let check = refuse(&format!(
             "WHEN {place} <> '{expected}' THEN '{ELSEWHERE}' WHEN {left_s} <= 0 THEN '{LATE}' \
+             WHEN {IS_READ_ONLY} THEN '{READ_ONLY}' \
              WHEN COALESCE(GET_LOCK('{id}', 0), 0) = 0 THEN '{TAKEN}'"
         ));
         let save = self.each_timeout(|name, _| format!("@handfast_{name} = @@SESSION.{name}"));
@@ -91,7 +92,7 @@ impl Script<'_> {
 
     fn prepare(&self) -> Vec<String> {
         let xid = xa::xid(self.id);
-        vec![self.refuse_late(), format!("XA END {xid}"), format!("XA PREPARE {xid}")]
+        vec![self.check_before_end(), format!("XA END {xid}"), format!("XA PREPARE {xid}")]
     }
 
     fn commit(&self) -> Vec<String> {
@@ -107,7 +108,7 @@ impl Script<'_> {
     fn decide(&self, lock: &str) -> Vec<String> {
         let xid = xa::xid(self.id);
         let commit = vec![format!("XA END {xid}"), format!("XA COMMIT {xid} ONE PHASE")];
-        [vec![self.share_lock(lock), self.refuse_late()], self.leave(), commit].concat()
+        [vec![self.share_lock(lock), self.check_before_end()], self.leave(), commit].concat()
     }
 
     /// The insert of a row that is there takes a shared lock on it, and needs no other right. The
@@ -130,8 +131,10 @@ impl Script<'_> {
         self.each_timeout(|name, _| format!("@@SESSION.{name} = @handfast_{name}"))
     }
 
-    fn refuse_late(&self) -> String {
-        refuse(&format!("WHEN {} <= 0 THEN '{LATE}'", self.left_s()))
+    /// The server itself would let an administrator commit although it is read-only.
+    fn check_before_end(&self) -> String {
+        let left_s = self.left_s();
+        refuse(&format!("WHEN {left_s} <= 0 THEN '{LATE}' WHEN {IS_READ_ONLY} THEN '{READ_ONLY}'"))
     }
 
     /// The table is in the connection's database, which is checked before.

@@ -14,8 +14,8 @@ use super::{Script, place, refuse};
 use crate::{
     SessionSql,
     hex::hex,
-    mysql::xa,
-    session::{ELSEWHERE, LATE, TAKEN},
+    mysql::{connect::IS_READ_ONLY, xa},
+    session::{ELSEWHERE, LATE, READ_ONLY, TAKEN},
 };
 
 /// The settings that end the work by the deadline, in seconds, and whether 0 turns each off. The
@@ -41,10 +41,14 @@ pub(super) fn leased_sql(script: &Script<'_>, lock: Option<&str>) -> (SessionSql
     let (end, leave) =
         (format!("XA END {xid}"), format!("EXECUTE handfast_leave USING '{}'", script.id));
     let in_time = format!("@@timestamp < {} / 1e3", script.deadline_ms);
+    // The server itself would let an administrator commit although it is read-only.
+    let checked = |statements: &str| {
+        only_if(&in_time, &only_if(&format!("NOT {IS_READ_ONLY}"), statements, READ_ONLY), LATE)
+    };
     let sql = SessionSql {
         database: "mysql",
         begin: compound(&begin(script)),
-        prepare: vec![only_if(&in_time, &format!("{end}; XA PREPARE {xid}"), LATE)],
+        prepare: vec![checked(&format!("{end}; XA PREPARE {xid}"))],
         commit: compound(&format!("XA COMMIT {xid}; {leave}")),
         // After a deadlock `XA END` fails, and the rest still saves the connection.
         rollback: [vec![end.clone()], compound(&format!("XA ROLLBACK {xid}; {leave}"))].concat(),
@@ -52,7 +56,7 @@ pub(super) fn leased_sql(script: &Script<'_>, lock: Option<&str>) -> (SessionSql
         reset: Vec::new(),
     };
     // The commit comes last, so that no error follows it.
-    let commit = only_if(&in_time, &format!("{leave}; {end}; XA COMMIT {xid} ONE PHASE"), LATE);
+    let commit = checked(&format!("{leave}; {end}; XA COMMIT {xid} ONE PHASE"));
     let decide = lock.map(|lock| compound(&format!("{}; {commit}", script.share_lock(lock))));
     (sql, decide.unwrap_or_default())
 }
@@ -93,7 +97,8 @@ fn prepare_both() -> String {
     let check = refuse(&format!(
         "WHEN (@handfast_ready = CONCAT({PARAMETER}, {PARAMETER})) IS NOT TRUE THEN '{NOT_SET_UP}' \
          WHEN (@handfast_s := CAST(CEIL({PARAMETER} / 1e3 - @@timestamp) AS SIGNED)) <= 0 \
-         THEN '{LATE}' WHEN GET_LOCK({PARAMETER}, 0) IS NOT TRUE THEN '{TAKEN}'"
+         THEN '{LATE}' WHEN {IS_READ_ONLY} THEN '{READ_ONLY}' \
+         WHEN GET_LOCK({PARAMETER}, 0) IS NOT TRUE THEN '{TAKEN}'"
     ));
     let shorten = assign_timeouts(|name, can_be_off| {
         let saved = format!("(@handfast_{name} := @@{name})");
