@@ -132,9 +132,12 @@ pub struct Terms {
     /// Whether the idempotency keys of its calls are UUIDs.
     #[serde(default, skip_serializing_if = "is_false")]
     pub has_uuid_keys: bool,
-    /// The steps that wait for an operator when their retries are used up.
+    /// The steps that wait for an operator when their retries are used up, or at a fault.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pausing_steps: Vec<Index>,
+    /// The further branches that do so at a fault. Older programs ignore this field, and abort.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pausing_at_faults: Vec<Index>,
     /// Whether a committed run releases its distributed locks without waiting for its deliveries.
     /// Older programs may ignore this field: they only keep the locks for longer.
     #[serde(default, skip_serializing_if = "is_false")]
@@ -209,6 +212,11 @@ impl Terms {
     /// Whether other services can add branches, so that only the owner can commit.
     pub fn is_joinable(&self) -> bool {
         !self.ticket_hash.is_empty()
+    }
+
+    /// Whether a branch is to wait for an operator at a [fault](crate::vote::Refusal::is_fault).
+    pub fn pauses_at_fault(&self, branch: Index) -> bool {
+        self.pausing_steps.contains(&branch) || self.pausing_at_faults.contains(&branch)
     }
 
     /// The trace id in the caller's `traceparent`, if it sent one.
@@ -301,6 +309,9 @@ pub struct Patience {
     pub cap_ms: u64,
     /// Most time of one call, in ms.
     pub call_ms: u64,
+    /// Whether the user has written a step's `within_ms`. A default yields to what a service asks.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub is_within_chosen: bool,
 }
 
 impl Patience {
@@ -311,6 +322,7 @@ impl Patience {
         first_ms: 500,
         cap_ms: 10_000,
         call_ms: 10_000,
+        is_within_chosen: false,
     };
     /// Undo and delivery: stuck after 15 tries, which is about half an hour; at most 5 min between
     /// tries.
@@ -320,6 +332,7 @@ impl Patience {
         first_ms: 500,
         cap_ms: 300_000,
         call_ms: 10_000,
+        is_within_chosen: false,
     };
 
     fn until_done() -> Self {

@@ -111,8 +111,8 @@ pub enum Verdict {
     },
     /// Its `only_if` is false.
     Skip,
-    /// Its `require` is false, or an expression or its time cannot be evaluated. The run aborts;
-    /// if it no longer can, the branch is stuck.
+    /// Its `require` is false, or an expression or its time cannot be evaluated. The run aborts
+    /// or pauses; if it can no longer abort, the branch is stuck.
     Refuse(Refusal),
     /// As `Go`, for a branch with [`Rules::for_each`].
     GoWithItems {

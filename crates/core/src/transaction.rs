@@ -103,6 +103,7 @@ pub use state::{
 pub use steps::{
     backlog::QueuedFor,
     item_calls::{Item, ItemCalls},
+    pause::{PauseChange, PauseFacts},
     responses::Response,
     signals::{Late, Receipt},
 };

@@ -49,6 +49,14 @@ pub struct Refusal {
     pub cause: Cause,
 }
 
+impl Refusal {
+    /// Whether it shows a mistake in a program or a definition, and is nobody's decision. A value
+    /// that does not fit its column is one, although other data might fit.
+    pub fn is_fault(&self) -> bool {
+        self.cause == Cause::Request || self.code == "sql_value"
+    }
+}
+
 /// The cause of a refusal, which shows what can help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -114,7 +122,7 @@ pub enum Reply {
 pub struct RetryAfter {
     /// Its answer.
     pub detail: String,
-    /// The least wait, in ms.
+    /// The least wait, in ms, or [`Self::NEVER`].
     pub after_ms: u64,
     /// Whether the call may have taken effect all the same.
     pub may_be_done: bool,
@@ -122,6 +130,11 @@ pub struct RetryAfter {
     /// time, but is no failed try. Without `may_be_done`, the service has said that it works on it,
     /// so the call has arrived.
     pub is_worked_on: bool,
+}
+
+impl RetryAfter {
+    /// Another call may have another effect, so only an operator repeats it.
+    pub const NEVER: u64 = u64::MAX;
 }
 
 /// The meaning of a service's answer after the decision. A refusal is not possible then.

@@ -203,7 +203,8 @@ impl Attempt<'_> {
             }
             Err(Failure::NotDone(why)) => why,
         };
-        let bars = self.step.verb == Verb::Do && self.step.refusal_is_final;
+        // After a fault the step may pause, and must be able to run when that is mended.
+        let bars = self.step.verb == Verb::Do && self.step.refusal_is_final && !why.is_fault();
         let found = self.look(db, bars.then_some(&why)).await?;
         Ok(match found {
             Found { is_undone: true, .. } if is_undo => self.done(None),

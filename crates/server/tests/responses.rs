@@ -1,5 +1,6 @@
 //! Services that were not written for Handfast: rules for their responses.
 
+mod accepted;
 mod backlogs;
 mod expressions;
 mod jobs;

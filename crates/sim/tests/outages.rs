@@ -14,13 +14,15 @@ use handfast_sim::{
     mutants::{Functions, Step},
 };
 
-use self::world::{ATOMIC, Action, Budget, LATER_TRY, LIMIT, Outages, PAUSED, RESTORED};
+use self::world::{ATOMIC, Action, Budget, LATER_TRY, LIMIT, ONCE, Outages, PAUSED, RESTORED};
 use crate::page;
 
 const RIGHT: Functions<Transaction> = Functions::RIGHT;
-const SMALL: Budget = Budget { failures: 1, lost_leases: 1, crashes: 1 };
+const SMALL: Budget = Budget { failures: 1, lost_leases: 1, crashes: 1, surprises: 0 };
 const PAUSING: Outages =
     Outages { machine: RIGHT, pauses: true, is_parallel: false, budget: SMALL };
+const SURPRISED: Outages =
+    Outages { budget: Budget { lost_leases: 0, surprises: 2, ..SMALL }, ..PAUSING };
 
 fn explored(world: &Outages) -> Explored<Action> {
     let options = Options { states_max: 500_000, settles: true };
@@ -31,13 +33,14 @@ fn explored(world: &Outages) -> Explored<Action> {
 fn outages_lose_nothing_in_any_schedule() {
     let mut table = String::from("\n| configuration | states | depth |\n|---|---:|---:|\n");
     let failing = Outages { budget: Budget { failures: 2, ..SMALL }, ..PAUSING };
-    let budget = Budget { failures: 0, lost_leases: 2, crashes: 1 };
+    let budget = Budget { failures: 0, lost_leases: 2, ..SMALL };
     let aborting = Outages { pauses: false, budget, ..PAUSING };
     let parallel = Outages { is_parallel: true, ..PAUSING };
     for (name, world) in [
         ("steps that pause: two failures, a lost lease, a crash", failing),
         ("steps that abort: two lost leases, a crash", aborting),
         ("parallel steps that pause: a failure, a lost lease, a crash", parallel),
+        ("steps that pause: two faults or plain 202s, a failure, a crash", SURPRISED),
     ] {
         let Explored { progress, verdict } = explored(&world);
         assert!(matches!(verdict, Verdict::Holds), "{name}: {verdict:?}");
@@ -95,6 +98,24 @@ fn wake_paused(saved: &Saved, live: &mut Live, input: Input, out: &mut Out) {
     }
 }
 
+/// Believes that no paused step was ever called.
+fn forget_paused_calls(saved: &Saved, live: &mut Live, out: &mut Out) {
+    Transaction::restart(saved, live, out);
+    let is_paused = |at: &u8| saved.known.as_ref().is_some_and(|known| known.is_paused(*at));
+    for at in (0..2).filter(is_paused) {
+        live.progress[usize::from(at)].may_be_done = false;
+    }
+}
+
+/// Forgets the pauses of undos and deliveries, as a node of 0.6.0 does.
+fn restart_accepted(saved: &Saved, live: &mut Live, out: &mut Out) {
+    let mut saved = saved.clone();
+    if saved.known.as_ref().is_some_and(|known| known.decision.is_some()) {
+        (0..3).for_each(|branch| saved.apply(&Record::Resumed { branch }));
+    }
+    Transaction::restart(&saved, live, out);
+}
+
 fn restore_unqueued(saved: &Saved, evicted: Evicted) -> Live {
     let mut live = Transaction::restore(saved, evicted);
     live.progress.iter_mut().for_each(|progress| progress.queued = None);
@@ -144,8 +165,19 @@ fn every_known_mistake_is_found() {
             ATOMIC,
         ),
         ("A late result repeats an undo after the end.", step(undo_after_end), LATER_TRY),
+        (
+            "A restart ends the doubt about a paused step.",
+            Functions { restart: forget_paused_calls, ..RIGHT },
+            ATOMIC,
+        ),
+        (
+            "A restart repeats a call after its plain 202.",
+            Functions { restart: restart_accepted, ..RIGHT },
+            ONCE,
+        ),
     ] {
-        let Explored { progress, verdict } = explored(&Outages { machine, ..PAUSING });
+        let world = if invariant == ONCE { SURPRISED } else { PAUSING };
+        let Explored { progress, verdict } = explored(&Outages { machine, ..world });
         let Verdict::Violated(found) = verdict else { panic!("nothing found: {name}") };
         assert_eq!(found.violation.invariant, invariant, "{name}: {found:?}");
         let steps = found.actions.len();

@@ -13,13 +13,14 @@
 //! | command | handler |
 //! |---|---|
 //! | retry, edit | [`retry_and_edit`], [`edit_rules`] |
-//! | resolve | [`resolve`], [`resolve_items`] |
+//! | resolve | [`resolve`], [`resolve_items`], [`correct_output`] |
 //! | cancel, reschedule, extend | [`cancel`], [`reschedule`], [`extend`] |
 //! | restart | [`restart_saga`] |
 //! | rerun | `recover/lost_branches.rs` |
 //! | signal, reply | `steps/signals.rs`, `steps/later_replies.rs` |
 
 pub(super) mod cancel;
+pub(super) mod correct_output;
 pub(super) mod edit_rules;
 pub(super) mod extend;
 pub(super) mod reschedule;
@@ -80,6 +81,7 @@ pub enum Command {
         anyway: bool,
     },
     /// Declare a step done before the decision, and give it the output that later branches use.
+    /// Or [correct](Known::takes_corrected_output) the output of a step that is done.
     ResolveWithOutput {
         /// The name of the step.
         branch: String,

@@ -85,6 +85,10 @@ impl<'a> Transition<'a> {
         if !is_turn || progress.activity != Activity::Idle {
             return;
         }
+        if known.is_paused(branch) {
+            progress.activity = Activity::Waiting;
+            return self.keep_queue_position(known, branch);
+        }
         if known.has_rules() && self.defer_for_rules(known, branch) {
             return;
         }
@@ -126,7 +130,7 @@ impl<'a> Transition<'a> {
         });
     }
 
-    /// Keeps deliveries of later decisions from overtaking one that waits for its databases.
+    /// Keeps deliveries of later decisions from overtaking one that is not called yet.
     fn keep_queue_position(&mut self, known: &Known, branch: Index) {
         if let Some(key) = known.calls(branch).and_then(|calls| calls.order_key.clone()) {
             let resource = known.branches[usize::from(branch)].resource.clone();

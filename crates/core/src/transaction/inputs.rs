@@ -173,7 +173,7 @@ pub enum Input {
         /// The response.
         response: Box<Response>,
     },
-    /// The do of a step is done, but a later branch needs a part of its output that was not kept.
+    /// The do of a step is done, but a later branch could not work with its output.
     AnsweredInPart {
         /// The id of the run.
         run: RunId,

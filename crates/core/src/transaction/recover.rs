@@ -53,9 +53,10 @@ impl Transition<'_> {
         for (branch, planned) in (0..).zip(&plan.branches) {
             let is_unreached =
                 |at: &Index| known.is_not_yet_reached(*at) && voting.vote(*at).is_none();
-            let was_not_called = plan.has_rules()
-                && (known.wait_period(branch).is_some()
-                    || planned.after.iter().chain([&branch]).any(is_unreached));
+            let was_not_called = known.is_paused_without_effect(branch)
+                || plan.has_rules()
+                    && (known.wait_period(branch).is_some()
+                        || planned.after.iter().chain([&branch]).any(is_unreached));
             if !was_not_called && voting.may_have_begun(branch, planned) {
                 self.live.progress[usize::from(branch)].mark_may_arrive();
                 may_have_prepared |= planned.kind == Kind::Prepare;

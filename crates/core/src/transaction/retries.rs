@@ -10,8 +10,11 @@ use alloc::{format, string::String};
 use crate::{
     id::RunId,
     limits::REASON_BYTES_MAX,
+    plan::Patience,
     retry,
-    transaction::{Activity, Fate, Index, Known, Record, Timer, transition::Transition},
+    transaction::{
+        Activity, Fate, Index, Known, PauseFacts, Record, Timer, transition::Transition,
+    },
     vote::RetryAfter,
 };
 
@@ -69,6 +72,11 @@ impl Transition<'_> {
         let FailedCall { detail, kind, after_ms } = failed;
         progress.count_failure(kind);
         progress.last_answer = Some(detail.as_str().into());
+        if after_ms == RetryAfter::NEVER {
+            self.pause(known, branch, &detail, PauseFacts::default());
+            // No call follows this timer, but the driver learns from it that the branch is stuck.
+            return self.schedule_retry(known.run, branch, retry::CAP_MS);
+        }
         let calls = progress.calls();
         let (wait_ms, is_over) = match persistence {
             _ if kind == FailureKind::Broken => {
@@ -85,7 +93,7 @@ impl Transition<'_> {
         let is_new =
             matches!(known.branches[usize::from(branch)].fate, Fate::Open | Fate::Rerun(_));
         if is_over && is_new {
-            let stuck = Record::Stuck { branch, detail };
+            let stuck = Record::stuck(branch, detail);
             self.out.note(stuck.clone());
             self.answer_callers_stuck();
             if known.may_be_passed_over(branch) {
@@ -127,7 +135,10 @@ impl Transition<'_> {
         let poll = known.polling(branch).filter(|_| known.decision.is_none());
         let within_ms = poll.map(|poll| poll.within_ms).or(persistence.within_ms);
         let progress = self.progress_mut(known, branch);
-        progress.spent_ms = progress.spent_ms.saturating_add(after_ms);
+        // A long wait that was asked for does not use up a default limit at once.
+        let counted_ms =
+            if within_ms.is_some() { after_ms } else { after_ms.min(Patience::UNTIL_DONE.cap_ms) };
+        progress.spent_ms = progress.spent_ms.saturating_add(counted_ms);
         if progress.spent_ms < within_ms.unwrap_or(IN_PROGRESS_MS_MAX) {
             return self.schedule_retry(known.run, branch, after_ms);
         }
@@ -139,7 +150,7 @@ impl Transition<'_> {
     /// already.
     pub(crate) fn mark_stuck(&mut self, known: &Known, branch: Index, detail: String) {
         if known.branches[usize::from(branch)].fate == Fate::Open {
-            self.out.note(Record::Stuck { branch, detail });
+            self.out.note(Record::stuck(branch, detail));
             self.answer_callers_stuck();
         }
     }

@@ -34,7 +34,7 @@
 //! | [`item_calls`] * | is called once for each item of a list |
 //! | [`fallbacks`] | is refused, and the run goes on without it |
 //! | [`no_return`] | is the point of no return |
-//! | [`pause`] | waits for an operator when its retries are used up |
+//! | [`pause`] * | waits for an operator, and is not called meanwhile |
 //! | [`backlog`] * | cannot be called now, so its call is queued |
 
 pub(super) mod backlog;
@@ -65,7 +65,12 @@ impl Transition<'_> {
     pub(crate) fn retry_limits(&self, plan: &Plan, branch: Index) -> Patience {
         let patience = plan.patience(branch);
         match self.known.and_then(|known| known.polling(branch)) {
-            Some(poll) => Patience { attempts: None, within_ms: Some(poll.within_ms), ..patience },
+            Some(poll) => Patience {
+                attempts: None,
+                within_ms: Some(poll.within_ms),
+                is_within_chosen: true,
+                ..patience
+            },
             None => patience,
         }
     }
@@ -178,6 +183,12 @@ impl Transition<'_> {
             return false;
         };
         if self.known.is_some_and(|known| known.is_paused(branch)) {
+            return true;
+        }
+        if voting.kind(branch) == Kind::Deliver && self.live.activity(branch) == Activity::Waiting {
+            // It was paused in its check before the commit.
+            self.live.progress[usize::from(branch)] = Progress::default();
+            self.commit_after_checks();
             return true;
         }
         let is_open = voting.vote(branch).is_none();

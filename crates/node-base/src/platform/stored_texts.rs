@@ -96,6 +96,8 @@ pub enum FailureKind {
     Loop,
     /// A call was not made, because it uses a missing value.
     NotCalled,
+    /// The same, where the branch has paused. The text begins with the refusal's code.
+    Lack,
 }
 
 impl FailureKind {
@@ -104,6 +106,7 @@ impl FailureKind {
             Self::ActionGivenUp => "given up: ",
             Self::Loop => "a loop: ",
             Self::NotCalled => "it could not be called: ",
+            Self::Lack => "missing_output: ",
         }
     }
 
@@ -194,6 +197,7 @@ mod tests {
             (FailureKind::ActionGivenUp, "given up: why"),
             (FailureKind::Loop, "a loop: why"),
             (FailureKind::NotCalled, "it could not be called: why"),
+            (FailureKind::Lack, "missing_output: why"),
         ] {
             assert_eq!((kind.read(text), &*kind.write("why")), (Some("why"), text));
             assert_eq!(kind.read(&format!("it answered 500: {text}")), None);

@@ -1,6 +1,6 @@
 //! Checks an operator's declaration that a step is done against the later branches that use the
-//! step's output. Without a value that one of them needs, the run would abort, and undo the very
-//! step that the operator has completed by hand.
+//! step's output. Without a value that one of them needs, the run would pause again, or abort and
+//! undo the very step that the operator has completed by hand.
 
 use handfast_core::{
     plan::Kind,
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::model::{
     checks, other_values,
-    output_users::{Certainty, first_lack},
+    output_users::{Certainty, first_lack, lack_of_undo},
 };
 
 impl ScopedApi<'_> {
@@ -63,7 +63,8 @@ impl ScopedApi<'_> {
         let is_open = known.kind(step) == Kind::Step
             && known.branches[usize::from(step)].vote != Voted::Yes
             && known.items(step).is_none();
-        if !is_open {
+        let is_correction = given.is_some() && known.takes_corrected_output(step);
+        if !is_open && !is_correction {
             return Ok(());
         }
         let cure = match given {
@@ -75,8 +76,10 @@ impl ScopedApi<'_> {
         let recorded =
             (0..).zip(&names).filter_map(|(at, it)| Some((it.clone(), known.output(at)?.clone())));
         let mut outputs = vec![(name.clone(), given.unwrap_or(none))];
+        let recorded = recorded.filter(|(of, _)| of != name);
         outputs.extend(recorded.chain(other_values(gid, Some(&known))));
-        match first_lack(plan, &names, step, &outputs, Certainty::Possible) {
+        let of_undo = || is_correction.then(|| lack_of_undo(plan, step, &outputs))?;
+        match first_lack(plan, &names, step, &outputs, Certainty::Possible).or_else(of_undo) {
             None => Ok(()),
             Some(lack) => Err(Problem::new(&codes::MISSING_OUTPUT, lack).branch(name).cure(cure)),
         }

@@ -17,7 +17,7 @@ use std::{
 use handfast_core::{
     plan::{self, Verb},
     transaction::{Index, Input, Known, Transaction},
-    vote::{Ack, Reply},
+    vote::{Ack, Proof, Reply},
 };
 use handfast_node_base::{platform::partition_host::Partition, template::PUBLISH};
 use handfast_participants::{
@@ -213,11 +213,18 @@ impl ReplyOnce<'_> {
             && is_act
             && filling.is_output_checked(*branch)
         {
-            let of = (gid, *run, *branch);
-            let output = filling.output(*branch, answer.clone());
-            Box::pin(self.execution.check_output(of, &output)).await;
+            Box::pin(self.check_output(answer)).await;
         }
         reply.map(|reply| self.reported(reply, function.as_deref()))
+    }
+
+    /// Checks an output against the branches that use it when the run can no longer abort.
+    async fn check_output(&self, answer: &Proof) {
+        let CallRequest { gid, run, branch, filling, reason_to_pause, .. } = &self.request;
+        let output = filling.output(*branch, answer.clone());
+        if let Some(reason) = self.execution.check_output((gid, *run, *branch), &output).await {
+            _ = reason_to_pause.set(reason.into());
+        }
     }
 
     /// Sends a call in the way that its resource needs: as an SQL step, as an HTTP request, or
@@ -395,7 +402,9 @@ impl ReplyOnce<'_> {
             (_, reply) => filling.with_least_wait(reply),
         };
         let lack = match (verb, &reply) {
-            (Verb::Do, Reply::Done(output)) => filling.reason_to_pause(branch, output),
+            (Verb::Do, Reply::Done(output)) => filling
+                .reason_to_pause(branch, output)
+                .or_else(|| self.request.reason_to_pause.get().map(|it| it.to_string())),
             _ => None,
         };
         let input = match (lack, reply) {

@@ -36,7 +36,15 @@ impl Execution {
                 cure(known, at, (call, status), is_stuck, is_unconfirmed)
             };
             let command = format!("handfast tx edit {} {}", view.gid, branch.name);
+            let resolve = format!("handfast tx resolve {} {}", view.gid, branch.name);
             branch.cure = match last.and_then(cure) {
+                _ if known.is_paused_at_fault(at) => Some(cure_of_fault(known, at, &view.gid)),
+                _ if is_stuck && known.decision.is_some() && known.takes_corrected_output(at) => {
+                    Some(format!(
+                        "Its output could not be kept whole. To run its compensation with a \
+                         shorter one: {resolve} --done --output '…' --reason '…'"
+                    ))
+                }
                 _ if is_stuck && known.is_passed_over(at) => Some(PASSED_OVER.into()),
                 _ if is_stuck && lacks_location(known, at) => Some(NO_LOCATION.into()),
                 Some(Cure::Text(text)) => Some(text.into()),
@@ -51,10 +59,16 @@ impl Execution {
                 }
                 Some(Cure::Rule { means, field, list, status }) => {
                     let (within, flag) = rule_location_and_flag(field);
+                    // An edit would send the call again.
+                    let here = match (known.is_paused(at) && status == 202, field) {
+                        (true, "undo") => format!("{resolve} --undone"),
+                        (true, _) => format!("{resolve} --done"),
+                        (false, _) => format!("{command} {flag} {list}={status}"),
+                    };
                     Some(format!(
                         "If {status} means {means}, add \
                          `responses: {{{list}: [{status}]}}`{within} in the definition, and here: \
-                         {command} {flag} {list}={status} --reason '…'"
+                         {here} --reason '…'"
                     ))
                 }
                 None => None,
@@ -114,6 +128,22 @@ const NO_LOCATION: &str = "Its response had no `Location` below the resource's a
                            such responses to the definition.";
 const MAY_BE_DONE: &str = "The step may have happened, and has no output for its undo. Look at \
                            the service, undo it there if so, and resolve it.";
+
+/// Says how a branch that has met a fault can go on, and whose output it uses.
+fn cure_of_fault(known: &Known, at: Index, gid: &str) -> String {
+    let mut cure = "Nothing is undone. Mend the cause and retry the branch, or edit it.".to_owned();
+    let uses = known.plan.iter().flat_map(|plan| &plan.branches[usize::from(at)].uses);
+    let uses = uses.filter(|used| known.takes_corrected_output(**used));
+    let names = Vec::from_iter(uses.map(|used| known.branches[usize::from(*used)].name.as_str()));
+    if !names.is_empty() {
+        cure += &format!(
+            " If an earlier output is wrong: handfast tx resolve {gid} {} --done --output '…' \
+             --reason '…'",
+            names.join("|")
+        );
+    }
+    cure
+}
 
 /// Whether the step is polled at a `Location` that it has not got.
 fn lacks_location(known: &Known, at: Index) -> bool {

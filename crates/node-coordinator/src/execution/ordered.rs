@@ -344,6 +344,7 @@ mod tests {
             step: String::new(),
             limit: Default::default(),
             waits_without_limit: false,
+            reason_to_pause: std::sync::OnceLock::new(),
         }
     }
 

@@ -68,25 +68,23 @@ impl Execution {
 
     /// Aborts the run if a call after the commit cannot take this output. The output must reach the
     /// machine afterwards in any case, so that its branch is undone.
+    /// If the step is to pause instead, returns the reason.
     pub(crate) async fn check_output(
         self: &Arc<Self>,
         (gid, run, branch): (&Arc<str>, RunId, Index),
         output: &Proof,
-    ) {
+    ) -> Option<String> {
         let name = gid.to_string();
-        let Ok(Ok(Some((saved, _)))) = self.runs.ask(move |partition| partition.look(&name)).await
-        else {
-            return;
-        };
-        let Some(known) = saved
+        let (saved, live) =
+            self.runs.ask(move |partition| partition.look(&name)).await.ok()?.ok()??;
+        let known = saved
             .known
-            .filter(|it| first_run_id(it.run) == first_run_id(run) && it.decision.is_none())
-        else {
-            return;
-        };
-        if let Err(problem) = self.check_users(gid, &known, branch, output).await
-            && !self.runs.loss().holds(gid, run)
-        {
+            .filter(|it| first_run_id(it.run) == first_run_id(run) && it.decision.is_none())?;
+        let problem = self.check_users(gid, &known, branch, output).await.err()?;
+        if let Some(reason) = NewOutput::reason_to_pause(&known, &live, branch, &problem) {
+            return Some(reason);
+        }
+        if !self.runs.loss().holds(gid, run) {
             let waiting = self.runs.callers().wait(ResponseDetail::AnswerOnly);
             let input = command_input(waiting.request, Command::Abort, &problem.line(), "the node");
             // Past the point of no return, the machine refuses this, and the delivery gets stuck.
@@ -94,6 +92,7 @@ impl Execution {
             // The machine must take the command before the output.
             self.role.ownership().unless_down(self.runs.ask(|_| ())).await;
         }
+        None
     }
 
     async fn check_users(

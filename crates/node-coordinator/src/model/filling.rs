@@ -354,8 +354,8 @@ impl Filling {
     }
 
     /// Why a step that can pause should do so, although it is done with this shortened output.
-    pub(crate) fn reason_to_pause(&self, branch: Index, output: &Proof) -> Option<String> {
-        let may_pause = self.plan.terms.pausing_steps.contains(&branch) && self.item.is_none();
+    pub fn reason_to_pause(&self, branch: Index, output: &Proof) -> Option<String> {
+        let may_pause = self.plan.terms.pauses_at_fault(branch) && self.item.is_none();
         if !may_pause || !output.is_partial() {
             return None;
         }

@@ -81,7 +81,7 @@ pub(super) fn mark_partial_lists(outputs: &mut Vec<(String, Proof)>, known: &Kno
     }
 }
 
-fn check(call: &Call, input: &str, values: &[(String, Proof)]) -> Result<(), String> {
+pub(super) fn check(call: &Call, input: &str, values: &[(String, Proof)]) -> Result<(), String> {
     match &call.sql {
         Some(sql) => template::check_parameters(sql, input, values),
         None => template::check(call, input, values),

@@ -10,7 +10,7 @@ use handfast_core::{
     work::Work,
 };
 
-use super::requests::Begin;
+use super::{checks::retry::yield_default_of_route, requests::Begin};
 
 /// The rule in `retry` that requires the mark. As a rule it needs no field in the log, and a node
 /// of an earlier release that takes the run over evaluates it, with nearly the same result. This
@@ -42,6 +42,9 @@ pub fn require_marks(begin: &mut Begin, prefix: &str, saga: &str, version: &str)
     let functions = Some(FunctionPath { prefix: prefix.trim_end_matches('/'), saga, version });
     for branch in &mut begin.branches {
         let Work::Calls(calls) = &mut branch.planned.work else { continue };
+        if FunctionPath::of(&calls.act) == functions {
+            yield_default_of_route(&mut branch.planned.patience);
+        }
         let all = [&mut calls.act].into_iter().chain(&mut calls.undo);
         for Call { responses, .. } in all.filter(|call| FunctionPath::of(call) == functions) {
             responses.get_or_insert_default().retry.push(UNMARKED.into());

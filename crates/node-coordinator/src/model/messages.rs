@@ -4,9 +4,10 @@
 //! each such output with `NewOutput` as soon as it arrives.
 
 use handfast_core::{
+    limits::REASON_BYTES_MAX,
     plan::{Call, Kind, Plan, Planned},
     rules::Rules,
-    transaction::{Index, Known, Voted},
+    transaction::{Index, Known, Live, Voted},
     vote::Proof,
     work::Work,
 };
@@ -84,6 +85,29 @@ impl<'a> NewOutput<'a> {
         });
         let outputs = outputs.chain(Strictness::of_run(&plan.terms).as_output()).collect();
         Some(Self { known, plan, branch, outputs })
+    }
+
+    /// Why a step pauses whose output has this problem; `None` if the run must abort. Only the
+    /// response to a call can be asked for again, and a later reply cannot.
+    pub fn reason_to_pause(
+        known: &Known,
+        live: &Live,
+        branch: Index,
+        problem: &Problem,
+    ) -> Option<String> {
+        let pauses = known.kind(branch) == Kind::Step
+            && known.rules(branch).is_none_or(|rules| rules.reply_within_ms.is_none())
+            && !known.is_past_no_return()
+            && known.pauses_at_fault(live, branch);
+        pauses.then(|| {
+            let mut reason = format!(
+                "it is done, but a later branch cannot use its output; let it return another and \
+                 retry it, or resolve it as done with an `--output`: {}",
+                problem.line()
+            );
+            reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
+            reason
+        })
     }
 
     pub fn values(&self) -> Values<'_> {

@@ -1,6 +1,6 @@
 //! Finds the later branches that could not run with an output: one that an operator declares, or
-//! one that was too long to be kept whole. A recorded output never changes, so such a branch would
-//! abort its run, or be stuck. `resolve` and the steps that can pause look here first.
+//! one that was too long to be kept whole. Such a branch would pause or abort its run, or be
+//! stuck. `resolve` and the steps that can pause look here first.
 
 use handfast_core::{
     plan::{Plan, Planned},
@@ -56,6 +56,17 @@ pub(crate) fn first_lack(
         };
         Some(format!("`{name}` could not run: {why}"))
     })
+}
+
+/// What the undo of `step` would lack with these outputs.
+pub(crate) fn lack_of_undo(
+    plan: &Plan,
+    step: Index,
+    outputs: &[(String, Proof)],
+) -> Option<String> {
+    let Work::Calls(calls) = &plan.branches.get(usize::from(step))?.work else { return None };
+    let why = items::check(calls.undo.as_ref()?, &plan.terms.input, outputs).err()?;
+    Some(format!("its `undo` could not run: {why}"))
 }
 
 /// Checks a branch whose `if` holds. Its `require` can be evaluated only if it `has_all` outputs.

@@ -23,6 +23,9 @@ use super::{
     marked_calls::{UNMARKED, needs_mark},
 };
 
+const PLAIN_202: &str = "no rule says what 202 means, so the call is not sent again: add \
+    `responses: {done: [202]}` or `{in_progress: [202]}`, or give a step `poll` or `reply_within`";
+
 /// What a response means for the machine.
 #[doc(hidden)]
 pub struct Interpreted {
@@ -283,8 +286,8 @@ impl Received<'_> {
     }
 
     /// The usual meaning of the status. Without a rule, 202 may as well mean "accepted". Then each
-    /// repetition has another effect, such as another mail, so the waits grow, and an operator gets
-    /// to see it.
+    /// repetition has another effect, such as another mail. So the call is repeated only if the
+    /// service asks for that, or if its mark shows that it has a barrier.
     fn reply_without_rule(&self) -> Reply {
         let reply = self.response.usual_reply();
         let verb = self.response.verb();
@@ -295,7 +298,11 @@ impl Received<'_> {
         if self.response.status() != 202 || verb == Verb::Ask || has_time_limit {
             return reply;
         }
-        let detail = self.described("in progress");
+        let (detail, after_ms) =
+            match self.response.retry_after_ms().is_some() || self.response.is_marked() {
+                true => (self.described("in progress"), after_ms),
+                false => (self.described(PLAIN_202), RetryAfter::NEVER),
+            };
         Reply::RetryAfter(RetryAfter { detail, after_ms, may_be_done: false, is_worked_on: true })
     }
 

@@ -83,8 +83,8 @@ pub(super) fn warn_of_pause(gid: &str, known: &Known, branch: Index) {
         branch = &*step.name,
         resource = &*step.resource,
         answer,
-        "a step has used up its retries, and its run is paused: fix the cause and `handfast tx \
-         retry` it, or `tx abort` it; `handfast tx show` says more"
+        "a step cannot go on, and its run is paused: fix the cause and `handfast tx retry` it, or \
+         `tx abort` it; `handfast tx show` says more"
     );
 }
 

@@ -259,8 +259,8 @@ fn signature_and_answers(known: &Known, live: &Live) -> (FailureSignature, Vec<S
     all.dedup_by(|one, other| one.0 == other.0);
     let (troubles, answers) = all.into_iter().unzip();
     let saga = view::saga_name(known).map(String::from);
-    let paused_steps =
-        branches(known).filter(|at| known.is_paused(*at)).map(|at| 1_u64 << at).sum();
+    let pauses_run = |at: &_| known.is_paused(*at) && known.decision.is_none();
+    let paused_steps = branches(known).filter(pauses_run).map(|at| 1_u64 << at).sum();
     (FailureSignature { state: state(Some(known), live), saga, troubles, paused_steps }, answers)
 }
 

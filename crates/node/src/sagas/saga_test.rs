@@ -26,7 +26,7 @@ use handfast_node_coordinator::{
 };
 use handfast_node_features::events::EVENTS;
 use handfast_participants::Start;
-use handfast_saga::Schema;
+use handfast_saga::{Schema, pausing_at_faults, pausing_steps};
 use handfast_wire::{Branch, Definition, SagaFinding};
 use serde_json::Value;
 
@@ -130,6 +130,9 @@ impl SagaTest {
         check_bodies(&begin, |name| self.content_type_of(name)).map_err(|it| it.line())?;
         if let Some(terms) = &mut begin.terms {
             terms.saga = Some(format!("{}@{}", self.definition.name, self.definition.version));
+            // A step that has used up its retries aborts here, so that its undos are tested.
+            terms.pausing_at_faults = pausing_steps(&self.definition);
+            terms.pausing_at_faults.extend(pausing_at_faults(&self.definition));
         }
         Ok(begin)
     }

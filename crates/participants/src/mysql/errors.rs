@@ -144,6 +144,8 @@ fn meaning(said: &ServerError) -> (&'static str, Cause) {
         | 1180 | 1181 | 1203 | 1226 | 1317 | 1461 | 1927 | 3101 | 3169 => {
             (refusal::SQL_ERROR, Passing)
         }
+        // SIGNAL with a number of the schema's own.
+        _ if said.state == "45000" => (refusal::SQL_ERROR, Business),
         _ if said.state.starts_with("42") => (refusal::SQL_SYNTAX, Request),
         _ => (refusal::SQL_ERROR, Request),
     }

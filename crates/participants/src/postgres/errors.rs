@@ -193,6 +193,8 @@ fn meaning(said: &DbError) -> (&'static str, Cause) {
             // Raised by the schema's own functions and triggers.
             "P0" => (refusal::SQL_ERROR, Business),
             "08" | "26" | "53" | "57" | "58" | "XX" => (refusal::SQL_ERROR, Passing),
+            // `RAISE` with a code of the schema's own.
+            _ if said.routine() == Some("exec_stmt_raise") => (refusal::SQL_ERROR, Business),
             _ => (refusal::SQL_ERROR, Request),
         },
     }

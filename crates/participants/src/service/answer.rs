@@ -31,7 +31,7 @@ const CUT_END_BYTES: usize = 128;
 /// When to ask again, where a service that works on it does not say.
 const ASK_AGAIN_MS: u64 = 500;
 /// The soonest and the latest that a service may have us ask again.
-const ASK_AGAIN_MS_RANGE: (u64, u64) = (100, 300_000);
+const ASK_AGAIN_MS_RANGE: (u64, u64) = (100, 366 * 24 * 3_600_000);
 
 /// What was asked, as far as the meaning of the answer depends on it.
 #[derive(Clone, Copy)]

@@ -1,5 +1,6 @@
 //! A saga of two steps and a delivery on the production machine. Its calls are queued and fail, its
-//! steps pause, and an attempt may lose its lease and end at any later time.
+//! steps pause, and an attempt may lose its lease and end at any later time. A call may also meet a
+//! fault, or get a response after which it must not be repeated.
 
 use handfast_core::{
     id::{RequestId, RunId},
@@ -10,7 +11,7 @@ use handfast_core::{
         Saved, Timer, Transaction,
     },
     tries::TryState,
-    vote::{Proof, Reply},
+    vote::{Cause, Proof, Refusal, Reply, RetryAfter},
     work::Work,
 };
 use handfast_sim::{
@@ -23,6 +24,7 @@ pub const LIMIT: &str = "a step keeps to its attempts";
 pub const ATOMIC: &str = "all, nothing, or mixed";
 pub const LATER_TRY: &str = "no undo meets a later try";
 pub const RESTORED: &str = "eviction loses nothing";
+pub const ONCE: &str = "only an operator repeats an accepted call";
 const NO_ABORT: &str = "only an operator aborts a run that may pause";
 
 const RUN: RunId = RunId { epoch: 1, number: 1 };
@@ -41,6 +43,8 @@ pub struct Budget {
     pub failures: u8,
     pub lost_leases: u8,
     pub crashes: u8,
+    /// Faults, and responses that forbid a repeat.
+    pub surprises: u8,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
@@ -68,6 +72,8 @@ struct Target {
     /// The failed dos since the last restart or operator's retry.
     failures: u32,
     is_shown_as_paused: bool,
+    /// The call that its service has accepted, until an operator asks for another.
+    accepted: Option<Verb>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -90,6 +96,8 @@ pub enum Event {
     Run,
     Respond,
     Fail,
+    MeetFault,
+    Accept,
     Queue,
     Wake,
     StaleTimer,
@@ -119,6 +127,7 @@ impl State {
         self.require(verb != Verb::Do || !target.is_shown_as_paused, PAUSED);
         self.require(verb != Verb::Do || target.failures < ATTEMPTS, LIMIT);
         self.require(verb != Verb::Undo || !self.may_have_later_try, LATER_TRY);
+        self.require(target.accepted != Some(verb), ONCE);
         self.require(target.call.is_none(), "a branch has one call at a time");
         self.targets[branch] = Target { call: Some(verb), will_wake: false, ..target };
     }
@@ -146,6 +155,8 @@ impl Target {
             (Event::Queue, is_sent),
             (Event::Respond, self.has_run),
             (Event::Fail, self.call.is_some() && budget.failures > 0),
+            (Event::MeetFault, is_sent && self.call == Some(Verb::Do) && budget.surprises > 0),
+            (Event::Accept, self.has_run && budget.surprises > 0),
             (Event::Wake, self.will_wake),
             (Event::StaleTimer, !self.will_wake),
             (Event::LoseLease, has_lease && budget.lost_leases > 0),
@@ -219,6 +230,25 @@ impl Outages {
             Event::Fail => {
                 state.budget.failures -= 1;
                 target.answer(branch, Reply::Unknown(String::new()))
+            }
+            Event::MeetFault => {
+                state.budget.surprises -= 1;
+                let (code, message) = (String::new(), String::new());
+                target.answer(
+                    branch,
+                    Reply::Refused(Refusal { code, message, cause: Cause::Request }),
+                )
+            }
+            Event::Accept => {
+                state.budget.surprises -= 1;
+                target.accepted = target.call;
+                let later = RetryAfter {
+                    detail: String::new(),
+                    after_ms: RetryAfter::NEVER,
+                    may_be_done: false,
+                    is_worked_on: true,
+                };
+                target.answer(branch, Reply::RetryAfter(later))
             }
             Event::Queue => {
                 target.end_call();
@@ -296,7 +326,9 @@ impl Model for Outages {
         let is_undecided = state.known().decision.is_none();
         actions.extend((state.saved != state.synced).then_some(Action::Sync));
         actions.extend((state.budget.crashes > 0).then_some(Action::Crash));
-        actions.extend((is_undecided && state.known().is_stuck()).then_some(Action::Retry));
+        let has_pause = (0..3).any(|at| state.known().is_paused(at));
+        let needs_operator = has_pause || is_undecided && state.known().is_stuck();
+        actions.extend(needs_operator.then_some(Action::Retry));
         actions.extend(is_undecided.then_some(Action::Abort));
         actions
     }
@@ -311,6 +343,7 @@ impl Model for Outages {
                 for target in state.targets.iter_mut().filter(|target| target.call.is_none()) {
                     target.failures = 0;
                     target.is_shown_as_paused = false;
+                    target.accepted = None;
                 }
                 self.command(&mut state, Command::Retry { branch: None, fresh_key: false });
             }
@@ -341,10 +374,12 @@ impl Model for Outages {
     }
 
     fn is_fault(&self, action: &Action) -> bool {
-        use Event::{Fail, LoseLease, Queue, StaleTimer};
+        use Event::{Accept, Fail, LoseLease, MeetFault, Queue, StaleTimer};
         matches!(
             action,
-            Action::Crash | Action::Abort | Action::At(_, Fail | LoseLease | Queue | StaleTimer)
+            Action::Crash
+                | Action::Abort
+                | Action::At(_, Fail | MeetFault | Accept | LoseLease | Queue | StaleTimer)
         )
     }
 }

@@ -1,5 +1,5 @@
-//! Lets an edit replace the conditions or the time of a branch that is stuck because they cannot be
-//! evaluated.
+//! Lets an edit replace the conditions, the time or the list of a branch that is stuck because they
+//! cannot be evaluated.
 //!
 //! The command `Edit` and its record have only calls, so the new rules are stored among the headers
 //! of the first call, under names that HTTP does not allow. Applying the record moves them into the
@@ -12,7 +12,7 @@ use alloc::{
 
 use crate::{
     plan::Calls,
-    rules::{Require, Rules, Time},
+    rules::{ForEach, Require, Rules, Time},
     transaction::{Fate, KnownBranch},
 };
 
@@ -45,6 +45,7 @@ impl Calls {
             ("reason", require.and_then(|require| require.reason.clone())),
             ("until", until),
             ("after_ms", after_ms),
+            ("for_each", rules.for_each.as_ref().map(|for_each| for_each.list.clone())),
         ] {
             self.act.headers.extend(value.map(|value| (format!("{PREFIX}{name}"), value)));
         }
@@ -66,6 +67,10 @@ impl Calls {
             only_if: field("if"),
             require: field("require").map(|that| Require { that, reason: field("reason") }),
             time: field("until").map(Time::Until).or(after_ms),
+            for_each: before
+                .for_each
+                .clone()
+                .map(|old| ForEach::new(field("for_each").unwrap_or(old.list), old.at_once)),
             ..before.clone()
         };
         self.act.headers.retain(|(name, _)| !name.starts_with(PREFIX));

@@ -99,6 +99,9 @@ impl Transition<'_> {
         output: JsonText,
         reason: String,
     ) {
+        if let Some(known) = self.known.filter(|known| known.takes_corrected_output(branch)) {
+            return self.correct_output(known, request, branch, (output, reason));
+        }
         let takes_output = |known: &&Known| {
             self.live.voting.is_some()
                 && known.kind(branch) == Kind::Step

@@ -67,9 +67,7 @@ impl Transition<'_> {
             progress.last_answer = None;
         }
         if known.is_paused(branch) {
-            return self.force_then(Record::Resumed { branch }, |transition| {
-                transition.on_retry_timer(known.run, branch)
-            });
+            return self.resume(known, branch);
         }
         self.on_retry_timer(known.run, branch);
     }
@@ -119,7 +117,7 @@ impl Transition<'_> {
         let Some(known) = self.known else { return };
         let is_step = known.kind(branch) == Kind::Step;
         let is_editable = match &self.live.voting {
-            Some(voting) => is_step && voting.vote(branch).is_none(),
+            Some(voting) => is_step && voting.vote(branch).is_none() || known.is_paused(branch),
             None => !known.finished && known.is_pending(branch),
         };
         let has_no_effect = known.is_wait(branch) && !calls.has_rules();

@@ -2,8 +2,8 @@
 //!
 //! A delivery or a confirm may need a field of a skipped branch, a field that was too long to be
 //! kept, or a list that turns out to be none. After the commit, such a call could only be stuck. So
-//! the driver checks these calls first, one after the other, and a refusal aborts the run. Nothing
-//! is recorded: after a restart, the checks begin again.
+//! the driver checks these calls first, one after the other, and a refusal pauses or aborts the
+//! run. A passed check is not recorded: after a restart, the checks begin again.
 
 use crate::{
     plan::Kind,
@@ -38,7 +38,7 @@ impl Transition<'_> {
         let Some(known) = self.known.filter(|known| known.plan.is_some()) else {
             return self.decide(Decision::Commit);
         };
-        if !indices(known).any(|at| self.is_checked_before_commit(at)) {
+        if !indices(known).any(|at| self.is_checked_before_commit(at) || known.is_paused(at)) {
             self.check_next_or_commit(known, 0);
         }
     }
@@ -89,6 +89,9 @@ impl Transition<'_> {
                 self.check_next_or_commit(known, branch + 1)
             }
             Verdict::Refuse(refusal) => {
+                if self.try_pause_at_fault(branch, &refusal) {
+                    return;
+                }
                 let branch = Some(known.branches[usize::from(branch)].name.clone());
                 self.decide(Decision::Abort(Reason { branch, refusal }));
             }

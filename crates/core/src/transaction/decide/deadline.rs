@@ -11,7 +11,7 @@ use crate::{
     id::RunId,
     plan::{CallContext, Patience},
     transaction::{
-        Effect, Known, Reason, Record, Timer, Voting, steps::branch_rules::describe_waits,
+        Effect, Known, Reason, Record, Timer, Voting, indices, steps::branch_rules::describe_waits,
         transition::Transition,
     },
     vote::{Cause, Reply, RetryAfter},
@@ -43,7 +43,10 @@ impl Transition<'_> {
             return;
         }
         let Some(ask) = &plan.terms.ask else {
-            let late: Vec<_> = voting.unanswered_branches(&self.live.progress).collect();
+            let mut late: Vec<_> = voting.unanswered_branches(&self.live.progress).collect();
+            if let Some(known) = self.known.filter(|_| late.is_empty()) {
+                late.extend(indices(known).filter(|at| known.is_paused(*at)));
+            }
             let waited = match late.is_empty() {
                 true => self
                     .known

@@ -64,7 +64,7 @@ impl Transition<'_> {
                 known.is_pending(*at) && known.branches[usize::from(*at)].fate != stuck
             };
             for branch in indices(known).filter(is_new_finding) {
-                self.out.note(Record::Stuck { branch, detail: detail.clone() });
+                self.out.note(Record::stuck(branch, detail.clone()));
             }
             self.answer_callers_stuck();
         }

@@ -10,7 +10,8 @@ use crate::{
     protocol::paxos::Change,
     rules::Rules,
     transaction::{
-        Branch, Case, Decision, Fate, Index, Known, KnownBranch, Record, Saved, Voted, indices,
+        Branch, Case, Decision, Fate, Index, Known, KnownBranch, PauseChange, Record, Saved, Voted,
+        indices,
     },
     vote::Proof,
     work::Work,
@@ -51,7 +52,7 @@ impl Known {
             self.end_wait_periods(record);
             self.apply_to_items(record);
         }
-        if !self.pausing_steps().is_empty() {
+        if self.plan.is_some() {
             self.apply_to_pauses(record);
         }
         self.apply_to_run(record);
@@ -87,7 +88,7 @@ impl Known {
             Record::Rerun { branch, reason } => {
                 self.set_fate(*branch, Fate::Rerun(reason.clone()));
             }
-            Record::Stuck { branch, detail } => {
+            Record::Stuck { branch, detail, pause: None | Some(PauseChange::Begins(_)) } => {
                 self.set_fate(*branch, Fate::Stuck(detail.clone()));
                 self.leave_order_when_stuck(*branch);
             }
@@ -126,6 +127,7 @@ impl Known {
             | Record::ItemEnded { .. }
             | Record::Paused { .. }
             | Record::Resumed { .. }
+            | Record::Stuck { pause: Some(PauseChange::Ends), .. }
             | Record::AskedBack
             | Record::Queued
             | Record::Delegated(_) => {}

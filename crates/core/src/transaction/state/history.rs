@@ -10,7 +10,9 @@ use alloc::{boxed::Box, string::String, vec::Vec};
 use crate::{
     plan::{Kind, Plan},
     rules::Rules,
-    transaction::{Decision, Fate, Index, Items, Known, KnownBranch, Record, Voted, indices},
+    transaction::{
+        Decision, Fate, Index, Items, Known, KnownBranch, PauseFacts, Record, Voted, indices,
+    },
     vote::{JsonText, Proof},
     work::Work,
 };
@@ -44,6 +46,7 @@ pub struct BranchHistory {
     /// The code and the message of the refusal after which the run went on.
     pub(crate) refusal: Option<(String, String)>,
     pub(crate) is_paused: bool,
+    pub(crate) pause: PauseFacts,
     /// The leases of the last attempts that have ended after its undo began.
     pub(crate) late_attempts: Vec<String>,
 }
@@ -160,6 +163,11 @@ impl Known {
         (!is_stuck).then_some(Wait { what, signal, since_ms, until_ms })
     }
 
+    /// The timer that ends a branch's present wait.
+    pub fn wait_timer(&self, branch: Index) -> Option<crate::transaction::Timer> {
+        Some(crate::transaction::Timer::Due(self.run, branch, self.history(branch)?.round))
+    }
+
     /// The branches that [wait](Self::waits) now.
     pub fn waiting(&self) -> impl Iterator<Item = (Index, Wait<'_>)> {
         let ruled = self.plan.iter().flat_map(|plan| &plan.terms.rules);
@@ -225,11 +233,15 @@ impl Known {
         indices(self).any(|at| self.kind(at) != Kind::Deliver && is_pending(at))
     }
 
-    /// Whether the point of no return may have been called, and is not certainly refused.
+    /// Whether the point of no return may be done: it may have been called, and is neither
+    /// certainly refused nor paused without an effect.
     pub fn is_past_no_return(&self) -> bool {
         let step = self.plan.as_ref().and_then(|plan| plan.no_return());
-        step.is_some_and(|step| self.is_reached(step) && self.skipped(step).is_none())
-            && !self.is_aborted()
+        step.is_some_and(|step| {
+            self.is_reached(step)
+                && self.skipped(step).is_none()
+                && !self.is_paused_without_effect(step)
+        }) && !self.is_aborted()
     }
 
     /// The output of a branch, if it has one.

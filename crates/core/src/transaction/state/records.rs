@@ -14,8 +14,8 @@ use crate::{
     rules::Rules,
     tagged::records,
     transaction::{
-        Branch, CallFailure, Case, Decision, Index, ItemEnd, ItemIndex, NextTry, Response, Tried,
-        state::record_parts::is_empty,
+        Branch, CallFailure, Case, Decision, Index, ItemEnd, ItemIndex, NextTry, PauseChange,
+        PauseFacts, Response, Tried, state::record_parts::is_empty,
     },
     vote::JsonText,
     work::Work,
@@ -51,6 +51,9 @@ records! {
             branch: Index,
             /// The answer.
             detail: String,
+            /// The pause that begins or ends with this. Without one, the branch is still retried.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            pause: Option<PauseChange>,
         },
         /// An operator declared a branch finished.
         Resolved {
@@ -282,12 +285,15 @@ records! {
             /// The reason, and who gave the command.
             reason: String,
         },
-        /// A step has used up its retries, and is not called until an operator resumes it.
+        /// A step is not called until an operator resumes it.
         Paused {
             /// The index of the step.
             branch: Index,
             /// Its last answer.
             detail: String,
+            /// What else is known of it.
+            #[serde(default, skip_serializing_if = "PauseFacts::is_empty")]
+            facts: PauseFacts,
         },
         /// An operator lets a paused step be called again.
         Resumed {
@@ -333,6 +339,13 @@ records! {
             /// The reason, and who gave the command.
             reason: String,
         },
+    }
+}
+
+impl Record {
+    /// A branch is stuck, and is still retried.
+    pub fn stuck(branch: Index, detail: String) -> Self {
+        Self::Stuck { branch, detail, pause: None }
     }
 }
 

@@ -41,12 +41,16 @@ impl Known {
             Some(voting) => voting.open || voting.is_held(),
             None => self.takes_branches(),
         };
-        let holds = |at| self.kind(at) == Kind::Prepare && self.may_be_prepared(live, at);
         self.plan.is_some()
             && !self.finished
             && !awaits_caller
             && !self.is_mixed()
-            && !indices(self).any(holds)
+            && !self.may_hold_rows(live)
+    }
+
+    /// Whether a branch may hold prepared rows or a reservation.
+    pub(crate) fn may_hold_rows(&self, live: &Live) -> bool {
+        indices(self).any(|at| self.kind(at) == Kind::Prepare && self.may_be_prepared(live, at))
     }
 
     fn may_be_prepared(&self, live: &Live, branch: Index) -> bool {
@@ -54,7 +58,9 @@ impl Known {
             return self.is_pending(branch);
         }
         let progress = live.progress.get(usize::from(branch));
-        self.is_session(branch) || progress.is_some_and(|it| it.is_begun || it.may_be_done)
+        self.is_session(branch)
+            || progress.is_some_and(|it| it.is_begun || it.may_be_done)
+                && !self.is_not_yet_reached(branch)
     }
 
     /// Whether the run still needs the distributed locks that it has taken.

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! turn ─▶ Check ─┬─ skip ───▶ Skipped
-//!                ├─ refuse ─▶ abort; stuck, if the run can no longer abort
+//!                ├─ refuse ─▶ abort; paused, at a fault; stuck, if the run can no longer abort
 //!                └─ go ─┬───▶ Reached ─▶ called
 //!                       └───▶ Waiting ─┬─ a delivery is due ─▶ Reached ─▶ called
 //!                                      ├─ signal, or time ───▶ Done
@@ -23,8 +23,9 @@ use crate::{
     plan::Kind,
     rules::{Rules, Time, Verdict},
     transaction::{
-        Effect, Fate, Index, Known, Progress, Record, Timer, finish, indices, retries::FailedCall,
-        state::history::null_output, steps::signals::signal_output, transition::Transition,
+        Activity, Effect, Fate, Index, Known, Progress, Record, Timer, finish, indices,
+        retries::FailedCall, state::history::null_output, steps::signals::signal_output,
+        transition::Transition,
     },
     vote::{Cause, Refusal, Vote},
 };
@@ -127,7 +128,11 @@ impl Transition<'_> {
                     FailedCall::broken(describe_refusal(&refusal)),
                 );
             }
-            Verdict::Refuse(refusal) => self.count_vote(run, branch, Vote::No(refusal)),
+            Verdict::Refuse(refusal) => {
+                if !self.try_pause_at_fault(branch, &refusal) {
+                    self.count_vote(run, branch, Vote::No(refusal));
+                }
+            }
         }
     }
 
@@ -165,8 +170,9 @@ impl Transition<'_> {
             if known.decision.is_some() {
                 return transition.carry_out_decision(known);
             }
-            if progress.is_some_and(|it| it.is_checked) && known.kind(branch) == Kind::Deliver {
-                // The commit has waited for its check.
+            let is_awaited = |it: Progress| it.is_checked || it.activity == Activity::Waiting;
+            if progress.is_some_and(is_awaited) && known.kind(branch) == Kind::Deliver {
+                // The commit has waited for its check, or for the end of its pause.
                 return transition.commit_after_checks();
             }
             transition.answer_adders(branch, &null_output());
@@ -235,7 +241,7 @@ impl Transition<'_> {
             if rules.continues {
                 transition.complete_step(known.run, branch, null_output(), None);
             } else if known.is_past_no_return() {
-                transition.out.note(Record::Stuck { branch, detail: message });
+                transition.out.note(Record::stuck(branch, message));
                 transition.answer_callers_stuck();
             } else {
                 let code = "wait_timeout".into();

@@ -4,6 +4,8 @@
 //! |---|---|
 //! | done | `Done` is forced for a step, and the branch votes yes |
 //! | refused | it votes no, or `Lost` if an earlier call may have taken effect |
+//! | refused because of a fault | it pauses if its plan says so, and is refused otherwise |
+//! | must not be repeated | it pauses; the run aborts if it may hold rows or a reservation |
 //! | in progress, unsent, unknown | it is retried until its limits abort or pause the run |
 //! | makes no sense | a step is stuck and still retried; a reservation aborts the run |
 //!
@@ -13,12 +15,13 @@ use alloc::{format, string::String};
 
 use crate::{
     id::RunId,
+    plan::Patience,
     transaction::{
-        Activity, Fate, Index, Known, Progress, Record, Tried,
+        Activity, Fate, Index, Known, PauseFacts, Progress, Record, Tried,
         retries::{FailedCall, FailureKind},
         transition::Transition,
     },
-    vote::{Cause, JsonText, Refusal, Reply, Vote},
+    vote::{Cause, JsonText, Refusal, Reply, RetryAfter, Vote},
 };
 
 impl Transition<'_> {
@@ -57,8 +60,13 @@ impl Transition<'_> {
 
     /// Turns the response into a vote or a retry, by the table at the top of this file.
     fn handle_do_before_decision(&mut self, run: RunId, branch: Index, reply: Reply) {
+        // After the point of no return, or if that may be done, a fault makes the step stuck.
+        let could_abort = self.run_past_no_return().is_none_or(|known| {
+            known.can_abort_for(branch) && !self.live.progress[usize::from(branch)].may_be_done
+        });
         if let Reply::Refused(refusal) = &reply
-            && self.try_fall_back(branch, refusal)
+            && (could_abort && self.try_pause_at_fault(branch, refusal)
+                || self.try_fall_back(branch, refusal))
         {
             return;
         }
@@ -82,20 +90,26 @@ impl Transition<'_> {
             Reply::Unsent(detail) => {
                 self.handle_do_failure(run, branch, FailedCall::unsent(detail))
             }
-            Reply::RetryAfter(later) => self.handle_do_failure(run, branch, later.into()),
             Reply::Unknown(detail) => {
                 self.handle_do_failure(run, branch, FailedCall::unknown(detail))
             }
             // Others hold locks while it prepares, so it does not wait for an operator.
-            Reply::Broken(message) if reserves => {
-                let code = "service_broken".into();
-                let cause = Cause::Request;
-                self.count_vote(run, branch, Vote::Lost(Refusal { code, message, cause }));
+            Reply::Broken(message) if reserves => self.vote_as_broken(run, branch, message),
+            Reply::RetryAfter(RetryAfter { detail, after_ms: RetryAfter::NEVER, .. })
+                if self.known.is_some_and(|known| known.may_hold_rows(self.live)) =>
+            {
+                self.vote_as_broken(run, branch, detail)
             }
+            Reply::RetryAfter(later) => self.handle_do_failure(run, branch, later.into()),
             Reply::Broken(detail) => {
                 self.handle_do_failure(run, branch, FailedCall::broken(detail))
             }
         }
+    }
+
+    fn vote_as_broken(&mut self, run: RunId, branch: Index, message: String) {
+        let refusal = Refusal { code: "service_broken".into(), message, cause: Cause::Request };
+        self.count_vote(run, branch, Vote::Lost(refusal));
     }
 
     /// Votes for a branch that has failed for good. If an earlier call without a response may have
@@ -143,6 +157,9 @@ impl Transition<'_> {
             let wait_ms = limits.cap_ms;
             return self.mark_do_stuck(run, branch, wait_ms, detail);
         }
+        if let Some(known) = self.known.filter(|_| after_ms == RetryAfter::NEVER) {
+            return self.pause(known, branch, &detail, PauseFacts::default());
+        }
         if limits.is_over(progress.tries, progress.spent_ms) {
             return self.handle_exhausted_retries(run, branch, &detail);
         }
@@ -158,7 +175,7 @@ impl Transition<'_> {
             .known
             .is_some_and(|known| matches!(known.branches[usize::from(branch)].fate, Fate::Open));
         if is_new {
-            self.out.note(Record::Stuck { branch, detail });
+            self.out.note(Record::stuck(branch, detail));
             self.answer_callers_stuck();
         }
         self.schedule_retry(run, branch, wait_ms);
@@ -166,6 +183,9 @@ impl Transition<'_> {
 
     /// Retries after `wait_ms`, but not before the `least_ms` that the service asked for. Gives up
     /// if the time limit is reached first.
+    ///
+    /// A default limit must not cut short a wait that a saga's step has asked for, so such a wait
+    /// counts as the longest usual one. A step that keeps asking still reaches an operator.
     fn schedule_do_retry(
         &mut self,
         run: RunId,
@@ -176,13 +196,21 @@ impl Transition<'_> {
     ) {
         let Some((_, plan)) = self.undecided_plan() else { return };
         let limits = self.retry_limits(&plan, branch);
+        let may_wait_long = !limits.is_within_chosen
+            && self.known.is_some_and(|it| it.saga().is_some() && it.may_sleep(self.live));
+        let counted_ms_max = match may_wait_long {
+            true => limits.cap_ms.max(Patience::STEP.cap_ms),
+            false => u64::MAX,
+        };
+        let uncounted_ms = least_ms.saturating_sub(counted_ms_max);
+        let [wait_ms, least_ms] = [wait_ms, least_ms].map(|ms| ms.min(counted_ms_max));
         let progress = &mut self.live.progress[usize::from(branch)];
         progress.last_answer = Some(detail.as_str().into());
         let Some(wait_ms) = limits.wait_within_ms(progress.spent_ms, wait_ms, least_ms) else {
             return self.handle_exhausted_retries(run, branch, &detail);
         };
         progress.spent_ms = progress.spent_ms.saturating_add(wait_ms);
-        self.schedule_retry(run, branch, wait_ms);
+        self.schedule_retry(run, branch, wait_ms.saturating_add(uncounted_ms));
     }
 
     /// The retry limits of a do are used up: the step pauses if its plan says so, or the run

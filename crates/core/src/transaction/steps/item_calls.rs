@@ -24,7 +24,7 @@ use crate::{
         retries::{FailedCall, FailureKind, refusal_as_failure},
         transition::Transition,
     },
-    vote::{Ack, JsonText, Proof, Reply, Vote},
+    vote::{Ack, JsonText, Proof, Reply, RetryAfter, Vote},
 };
 
 /// The item of a call.
@@ -138,13 +138,20 @@ impl ItemCalls {
         }
         // The last try still halts the round, so that the branch is recorded as stuck at once.
         let is_stuck = kind == Some(FailureKind::Broken) || self.stuck.contains(&item);
-        if is_stuck || persistence.is_some_and(|it| it.is_over(progress.tries, progress.spent_ms)) {
+        let is_never = matches!(&reply, Reply::RetryAfter(it) if it.after_ms == RetryAfter::NEVER);
+        if is_stuck
+            || is_never
+            || persistence.is_some_and(|it| it.is_over(progress.tries, progress.spent_ms))
+        {
             self.stuck.insert(item);
         }
-        let halts = !is_stuck || is_delivery || !self.applies_decision;
+        let halts = !is_stuck || is_never || is_delivery || !self.applies_decision;
         let level = match &reply {
             _ if !halts => 0,
-            Reply::Refused(_) => 3,
+            // Any response of the branch that leads to another round would repeat this item.
+            _ if is_never && persistence.is_some() => 5,
+            Reply::Refused(_) => 4,
+            _ if is_never => 3,
             Reply::Broken(_) => 2,
             _ => 1,
         };

@@ -222,7 +222,7 @@ impl Transition<'_> {
             self.out.force(Record::Done { branch, output, declared: None, tried: None });
             if let Fate::Stuck(detail) = &recorded.fate {
                 // Only the next try shows whether the output has helped.
-                self.out.force(Record::Stuck { branch, detail: detail.clone() });
+                self.out.force(Record::stuck(branch, detail.clone()));
             }
         }
         Answer::TooLate(known.lateness_reason(branch))

@@ -108,6 +108,7 @@ impl Known {
             _ if self.skipped(at).is_some() => BranchState::NotDone(NotDone::NotBegun),
             _ if self.waits(at).is_some() => BranchState::Waiting,
             (Fate::Stuck(_), _) if self.wait_period(at).is_some() => BranchState::Stuck,
+            _ if self.is_paused(at) => BranchState::Stuck,
             (_, Some(voting)) => voting.branch_state(live, at, is_stuck),
             (_, None) => self.decided_state(live, at, is_stuck),
         }

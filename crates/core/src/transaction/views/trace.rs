@@ -7,8 +7,8 @@ use crate::{
     plan::{CallContext, Kind, Plan, Planned, Verb},
     rules::{Rules, Time, Verdict},
     transaction::{
-        Answer, Branch, Case, Command, Decision, Effect, Input, Late, Reason, Receipt, Record,
-        Timer, Tried, Voted, views::trace_history::write_history_record,
+        Answer, Branch, Case, Command, Decision, Effect, Input, Late, PauseChange, Reason, Receipt,
+        Record, Timer, Tried, Voted, views::trace_history::write_history_record,
     },
     vote::{Ack, Reply, RetryAfter, Vote},
 };
@@ -343,7 +343,11 @@ impl Display for Record {
             Self::Decided { decision, case: Some(case) } => write!(f, "Decided {decision} {case}"),
             Self::Decided { decision, case: None } => write!(f, "Decided {decision}"),
             Self::Heuristic { branch, detail } => write!(f, "Heuristic #{branch} {detail}"),
-            Self::Stuck { branch, detail } => write!(f, "Stuck #{branch} {detail}"),
+            Self::Stuck { branch, detail, pause } => match pause {
+                None => write!(f, "Stuck #{branch} {detail}"),
+                Some(PauseChange::Begins(_)) => write!(f, "Stuck #{branch} (paused) {detail}"),
+                Some(PauseChange::Ends) => write!(f, "Stuck #{branch} (resumed)"),
+            },
             Self::Resolved { branch, committed, open, reason } => {
                 let open = if *open { " (open)" } else { "" };
                 write!(f, "Resolved #{branch} {}{open} {reason}", outcome_name(*committed))

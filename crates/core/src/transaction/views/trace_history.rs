@@ -52,7 +52,7 @@ pub(crate) fn write_history_record(record: &Record, f: &mut Formatter<'_>) -> fm
         Record::Rescheduled { branch, until_ms, .. } => {
             write!(f, "Rescheduled #{branch} until {until_ms}")
         }
-        Record::Paused { branch, detail } => write!(f, "Paused #{branch} {detail}"),
+        Record::Paused { branch, detail, .. } => write!(f, "Paused #{branch} {detail}"),
         Record::LeftQueue { at_ms } => write!(f, "LeftQueue at {at_ms}"),
         Record::Extended { by_ms, reason } => write!(f, "Extended by {by_ms} {reason}"),
         Record::Cancelled { reason } => write!(f, "Cancelled {reason}"),

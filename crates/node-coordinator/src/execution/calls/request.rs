@@ -1,6 +1,9 @@
 //! A call that a machine has asked for, and what it collects on its way to its resource.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use handfast_core::{
     id::RunId,
@@ -38,6 +41,8 @@ pub(crate) struct CallRequest {
     pub(crate) limit: LimitPermit,
     /// Whether a step's wait for its resource's rate and connections uses none of its time.
     pub(crate) waits_without_limit: bool,
+    /// Why the step pauses although its call has succeeded.
+    pub(crate) reason_to_pause: OnceLock<Box<str>>,
 }
 
 impl CallRequest {
@@ -64,6 +69,7 @@ impl CallRequest {
             permit: None,
             limit: LimitPermit::default(),
             waits_without_limit: false,
+            reason_to_pause: OnceLock::new(),
         }
     }
 

@@ -59,9 +59,6 @@ impl ReplyOnce<'_> {
     ) {
         // A call that a stop or a move cuts off is no failed try: the next node attaches to it.
         self.answered = true;
-        if self.request.verb == Verb::Undo {
-            self.request.filling.drop_partial_output(self.request.branch);
-        }
         let permit = self.request.permit.take();
         let slot = self.request.limit.slot.take();
         let ended = self.attempt((resource, workers), self.request.verb, pin, permit, slot).await;
@@ -256,8 +253,7 @@ impl ReplyOnce<'_> {
             && verb == Verb::Do
             && self.request.filling.is_output_checked(branch)
         {
-            let output = self.request.filling.output(branch, answer.clone());
-            Box::pin(self.execution.check_output((gid, run, branch), &output)).await;
+            Box::pin(self.check_output(answer)).await;
         }
         Some(ended)
     }

@@ -5,11 +5,14 @@
 
 use std::sync::Arc;
 
-use handfast_core::{id::RunId, retry, transaction::Timer};
+use handfast_core::{id::RunId, plan::Patience, retry, transaction::Timer};
 use handfast_runtime::Armed;
 
 use super::Turn;
 use crate::runs::ResourceIndex;
+
+/// The longest wait of the default retry policies.
+const LONG_WAIT_MS: u64 = Patience::UNTIL_DONE.cap_ms;
 
 impl Turn<'_> {
     pub(super) fn arm_after(&mut self, gid: Arc<str>, timer: Timer, after_ms: u64) {
@@ -20,12 +23,15 @@ impl Turn<'_> {
             self.settle_queues(&gid);
         }
         self.warn_if_stuck(&gid, timer);
-        let awaited = self.awaited(&gid, timer);
+        let cap_ms = self.cap_ms(&gid, timer, after_ms);
+        // A longer wait is one that the service has asked for, so its return does not end it.
+        let is_asked_for = matches!(timer, Timer::Retry(..)) && after_ms > cap_ms.max(LONG_WAIT_MS);
+        let awaited = self.awaited(&gid, timer).filter(|_| !is_asked_for);
         if self.defer_if_held(&gid, timer, || self.execution.runs.now_ms().saturating_add(after_ms))
         {
             return;
         }
-        let after_ms = jittered(timer, after_ms, || self.cap_ms(&gid, timer, after_ms));
+        let after_ms = jittered(timer, after_ms, || cap_ms);
         let armed = match timer {
             // A test that skips a day must not time out the calls that run meanwhile.
             Timer::Votes(_) | Timer::Lead(_) => {
@@ -42,7 +48,13 @@ impl Turn<'_> {
         if self.defer_if_held(&gid, timer, || at_ms) {
             return;
         }
-        let plan = self.partition.machine(&gid).and_then(|it| it.0.known.as_ref()?.plan.as_ref());
+        let known = self.partition.machine(&gid).and_then(|it| it.0.known.as_ref());
+        if let (Timer::Due(_, branch, _), Some(known)) = (timer, known)
+            && self.execution.held_timeout_ms(known, branch).is_some()
+        {
+            return self.keep(timer, self.execution.runs.wake_at(&gid, at_ms), None);
+        }
+        let plan = known.and_then(|known| known.plan.as_ref());
         let driver = self.execution.runs.driver();
         let is_plain = plan.is_some_and(|plan| !plan.has_rules());
         let armed = match is_plain {

@@ -122,6 +122,9 @@ impl Rules {
         if let Some(before) = existing.map(|at| &present.plan.branches[at]) {
             // Older releases did not store `after: []`, and a repeat must still match their plans.
             planned.overtakes_commits &= before.overtakes_commits;
+            if branch.retry.is_some_and(|asked| retry::has_values(&before.patience, &asked)) {
+                planned.patience = before.patience.clone();
+            }
             start_deliveries::keep_terms(&mut planned.work, &before.work);
             if calls::is_same_message(&before.work, &planned.work) {
                 planned.work = before.work.clone();
@@ -258,7 +261,7 @@ impl Rules {
         let Work::Calls(before) = &was.work else {
             return changed("statements: a branch that prepares cannot be edited");
         };
-        let retry = branch.retry.is_some();
+        let asked_retries = branch.retry;
         let undo_retry = branch.undo_retry.is_some();
         let after = branch.after.take();
         branch.after = after.clone().or_else(|| all[at].after.clone());
@@ -282,9 +285,8 @@ impl Rules {
             return changed("place");
         }
         let persists = was.kind == Kind::Deliver || plan::must_succeed(&branches, at, &order);
-        let new_retries = if persists { &wanted.persistence } else { &wanted.patience };
         let old_retries = if persists { &was.persistence } else { &was.patience };
-        if retry && new_retries != old_retries
+        if asked_retries.is_some_and(|asked| !retry::has_values(old_retries, &asked))
             || undo_retry && wanted.persistence != was.persistence
         {
             return changed("retries");
@@ -315,8 +317,8 @@ fn with_same_rules(edit: wire::Branch, before: &wire::Branch) -> Result<wire::Br
     if before.wait || given.is_some() && rules::rules_of(&edit) != kept {
         let detail = "an edit cannot change the branch's waits, times or conditions: leave them \
                       out, or give all as they are";
-        let cure = "`if`, `require` and an existing time can be changed only while the branch is \
-                    stuck because of them.";
+        let cure = "`if`, `require`, and an existing time or list can be changed only while the \
+                    branch is stuck because of them.";
         return Err(Problem::new(&codes::NOT_EDITABLE, detail).cure(cure));
     }
     Ok(rules::described(edit, kept.as_ref()))

@@ -1,11 +1,11 @@
-//! Checks an operator's edit of a branch's `if`, `require` or time. These rules are normally fixed,
-//! but a branch whose rule fails when the run can no longer abort would stay stuck for ever. So
+//! Checks an operator's edit of a branch's `if`, `require`, time or list. These rules are normally
+//! fixed, but a branch that is paused or stuck because its rule fails would stay so for ever. So
 //! they may change only while the branch is stuck because of them, and only to rules with which it
 //! can go on. `Rules::edit` calls this module.
 
 use handfast_core::{
     plan::Plan,
-    rules::{Rules, Verdict},
+    rules::{ForEach, Rules, Verdict},
     transaction::Index,
 };
 use handfast_node_base::problem::{Problem, codes};
@@ -23,7 +23,7 @@ pub(super) fn new_rules(present: &Present, at: Index, edit: &wire::Branch) -> Op
         && (given.signal.is_none() || given.signal == old.signal)
         && (given.signals.is_empty() || given.signals == old.signals)
         && (given.accepts.is_none() || given.accepts == old.accepts)
-        && (given.for_each.is_none() || given.for_each == old.for_each)
+        && (given.for_each.is_none() || old.for_each.is_some())
         && (!given.continues_on_refusal || old.continues_on_refusal)
         && (!given.on_abort || old.on_abort)
         && (!given.continues || old.continues)
@@ -38,6 +38,10 @@ pub(super) fn new_rules(present: &Present, at: Index, edit: &wire::Branch) -> Op
         only_if: given.only_if.or_else(|| old.only_if.clone()),
         require: require.or_else(|| old.require.clone()),
         time: given.time.or_else(|| old.time.clone()),
+        for_each: old
+            .for_each
+            .clone()
+            .map(|old| ForEach::new(given.for_each.map_or(old.list, |new| new.list), old.at_once)),
         ..old.clone()
     };
     let is_stuck = present.branches.get(usize::from(at))?.is_stuck_at_rules(old);

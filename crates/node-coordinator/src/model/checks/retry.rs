@@ -22,13 +22,16 @@ const FUNCTION_MS: u64 = 600_000;
 /// A function is tried again for so long, besides the time of one attempt.
 const FUNCTION_RETRIES_MS: u64 = 900_000;
 
+/// The `within` that the SDKs give a step on a route, unless its user writes another.
+const ROUTE_WITHIN_MS: u64 = 900_000;
+
 /// Retries of the decision at a database or shard: the same as without a plan.
 const DATABASE: Patience = Patience {
     attempts: None,
     within_ms: None,
     first_ms: retry::FIRST_MS,
     cap_ms: retry::CAP_MS,
-    call_ms: Patience::UNTIL_DONE.call_ms,
+    ..Patience::UNTIL_DONE
 };
 
 /// The retries of the branch itself, and those of its undo, confirm, cancel or delivery.
@@ -52,13 +55,60 @@ pub(super) fn patience(
     match kind(branch) {
         BranchKind::Prepare if !is_called => Ok((Patience::STEP, DATABASE)),
         BranchKind::Prepare | BranchKind::Step if !must_succeed => Ok((
-            policy("retry", retry.as_ref(), Patience::STEP)?,
+            with_yielding_defaults(
+                policy("retry", retry.as_ref(), Patience::STEP)?,
+                retry.as_ref(),
+            ),
             policy("undo_retry", undo_retry.as_ref(), Patience::UNTIL_DONE)?,
         )),
         BranchKind::Prepare | BranchKind::Step | BranchKind::Deliver => {
             Ok((Patience::STEP, policy("retry", retry.as_ref(), Patience::UNTIL_DONE)?))
         }
     }
+}
+
+/// A step has two limits, and the default of one must not cut short what is written for the other.
+fn with_yielding_defaults(mut patience: Patience, asked: Option<&Retry>) -> Patience {
+    let Some(asked) = asked else { return patience };
+    patience.is_within_chosen = asked.within_ms.is_some();
+    if asked.within_ms.is_none() {
+        let usual = Patience::STEP.attempts.filter(|_| asked.first_ms.is_some());
+        let waits = asked.attempts.or(usual).map_or(0, |attempts| attempts - 1);
+        let calls = asked.attempts.unwrap_or(1);
+        make_room(&mut patience, waits, calls);
+    } else if asked.attempts.is_none() && asked.within_ms > Patience::STEP.within_ms {
+        patience.attempts = None;
+    }
+    patience
+}
+
+/// Lengthens the time limit so that these fit. The machine keeps its last tenth for the last try.
+fn make_room(patience: &mut Patience, waits: u32, calls: u32) {
+    let waits_ms: u64 = (1..=waits).map(|tries| patience.wait_ms(tries)).sum();
+    let needed_ms = (waits_ms + u64::from(calls) * patience.call_ms).div_ceil(9) * 10;
+    patience.within_ms = patience.within_ms.map(|ms| ms.max(needed_ms));
+}
+
+/// The SDKs write their default `within` into the definition of a step on a route, and a stored
+/// definition cannot change. It yields as the node's default does.
+pub(crate) fn yield_default_of_route(patience: &mut Patience) {
+    if let (Some(ROUTE_WITHIN_MS), Some(attempts)) = (patience.within_ms, patience.attempts) {
+        patience.is_within_chosen = false;
+        make_room(patience, attempts - 1, attempts);
+    }
+}
+
+/// Whether a recorded policy has all values of `asked`. Its defaults may be another release's.
+pub(super) fn has_values(recorded: &Patience, asked: &Retry) -> bool {
+    let has = |asked: Option<u64>, ms: u64| asked.is_none_or(|asked| asked == ms);
+    let has_within = asked.within_ms.is_none()
+        || asked.within_ms == recorded.within_ms
+        || asked.within_ms == Some(ROUTE_WITHIN_MS) && recorded.within_ms > asked.within_ms;
+    has_within
+        && (asked.attempts.is_none() || asked.attempts == recorded.attempts)
+        && has(asked.first_ms, recorded.first_ms)
+        && has(asked.cap_ms, recorded.cap_ms)
+        && has(asked.call_ms, recorded.call_ms)
 }
 
 /// The defaults of a function in a worker. A policy with a time limit has no limit of attempts,

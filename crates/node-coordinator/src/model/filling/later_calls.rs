@@ -80,13 +80,6 @@ impl Filling {
         self.plan.branches[usize::from(branch)].patience.attempts == Some(1)
     }
 
-    /// Leaves out the branch's own output, if that was too long to keep. A function's undo must do
-    /// without it anyway, and should not be stuck for it.
-    pub(crate) fn drop_partial_output(&mut self, branch: Index) {
-        let name = self.names.get(usize::from(branch));
-        self.outputs.retain(|(of, output)| Some(of) != name || !output.is_partial());
-    }
-
     /// Whether the step or item of this undo is recorded as done.
     pub(crate) fn is_known_done(&self) -> bool {
         self.is_known_done
@@ -97,7 +90,6 @@ impl Filling {
         let own = (self.names.get(usize::from(branch))?.clone(), self.output(branch, late));
         self.outputs.retain(|(of, _)| *of != own.0);
         self.outputs.push(own);
-        self.drop_partial_output(branch);
         self.call(Verb::Undo, branch, false).ok().map(|call| call.body)
     }
 

@@ -62,7 +62,7 @@ impl Filling {
 /// The wait after a failed try that follows `tries` others; `None` if the usual waits apply. The
 /// waits grow by one factor, so that a short fault still costs little time.
 fn least_wait_ms(patience: &Patience, tries: u32, spent_ms: u64) -> Option<u32> {
-    let Patience { attempts, within_ms, first_ms, cap_ms, call_ms } = *patience;
+    let Patience { attempts, within_ms, first_ms, cap_ms, call_ms, .. } = *patience;
     let waits = attempts.filter(|attempts| *attempts >= ATTEMPTS_MIN)? - 1;
     let all_ms = within_ms? as f64 * WAITING_FRACTION;
     let is_usual = (first_ms, cap_ms) == (Patience::STEP.first_ms, Patience::STEP.cap_ms);

@@ -30,10 +30,15 @@ pub(super) fn known(known: &Known, live: &Live, at: Index, id: String) -> Branch
     let attempts = |it: &Progress| if is_in_workers(known, at) { it.tries } else { it.calls() };
     view.attempts = live.progress.get(usize::from(at)).map_or(0, attempts);
     view.session = known.is_session(at);
-    view.waits_for = known.is_paused(at).then(|| BranchView::OPERATOR.into());
+    let holds_up_decision = known.is_paused(at) && known.decision.is_none();
+    view.waits_for = holds_up_decision.then(|| BranchView::OPERATOR.into());
     let answer = known.last_answer(live, at);
     view.last_answer = answer.map(String::from);
-    view.not_called = answer.and_then(|it| FailureKind::NotCalled.read(it)).map(String::from);
+    let is_at_rules = known.rules(at).is_some_and(|it| branch.is_stuck_at_rules(it));
+    let is_call_at_fault = known.is_paused_at_fault(at) && !is_at_rules;
+    let lack = answer.filter(|_| is_call_at_fault).and_then(|it| FailureKind::Lack.read(it));
+    view.not_called =
+        answer.and_then(|it| FailureKind::NotCalled.read(it)).or(lack).map(String::from);
     if let Some(plan) = &known.plan {
         let voted = match live.voting.as_ref().and_then(|voting| voting.vote(at)) {
             Some(Vote::Yes(proof)) => Some(proof),
@@ -43,7 +48,8 @@ pub(super) fn known(known: &Known, live: &Live, at: Index, id: String) -> Branch
         if let Some(rules) = plan.rules(at) {
             super::rules::add(&mut view, known, at, rules);
             view.items = super::items::view(known, live, at, &view.id);
-            let answer = answer.filter(|_| view.state == wire::BranchState::Stuck);
+            let answer =
+                answer.filter(|_| view.state == wire::BranchState::Stuck && lack.is_none());
             let rule = answer.and_then(|it| stored_texts::failed_rule(it, view.only_if.is_some()));
             view.failed_rule = rule.map(String::from);
         }

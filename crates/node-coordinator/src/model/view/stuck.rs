@@ -68,7 +68,7 @@ mod tests {
         let case = serde_json::json!({ "run": { "epoch": 1, "number": 1 }, "fingerprint": "f",
             "branches": [branch("a"), branch("b"), branch("c")] });
         let case = serde_json::from_value(case).unwrap();
-        let stuck = |branch, detail: String| Record::Stuck { branch, detail };
+        let stuck = Record::stuck;
         let records = [
             Record::Decided { decision: Decision::Commit, case: Some(case) },
             stuck(0, "gone".into()),

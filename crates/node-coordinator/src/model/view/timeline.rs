@@ -11,7 +11,7 @@ mod tests;
 mod waits;
 
 use handfast_core::transaction::{
-    Branch, Case, CaseBranch, Decision, Index, NotDone, Reason, Record, Tried, Voted,
+    Branch, Case, CaseBranch, Decision, Index, NotDone, PauseChange, Reason, Record, Tried, Voted,
 };
 use handfast_log::Entry;
 use handfast_node_base::platform::stored_texts::{
@@ -177,9 +177,12 @@ fn line_of_record(view: &wire::TransactionView, record: Record) -> Line {
         Record::Delegated(case) => Line::all("delegated", view, &case),
         Record::Decided { decision, case } => decided(view, &decision, case.as_ref()),
         Record::Heuristic { branch, detail } => Line::of(AGAINST, name(branch), detail),
-        Record::Stuck { branch, detail } => Line::of("stuck", name(branch), detail),
-        Record::Paused { branch, detail } => Line::of(PAUSED, name(branch), detail),
-        Record::Resumed { branch } => Line::of("resumed", name(branch), ""),
+        Record::Stuck { branch, detail, pause: None } => Line::of("stuck", name(branch), detail),
+        Record::Stuck { branch, pause: Some(PauseChange::Ends), .. }
+        | Record::Resumed { branch } => Line::of("resumed", name(branch), ""),
+        Record::Stuck { branch, detail, .. } | Record::Paused { branch, detail, .. } => {
+            Line::of(PAUSED, name(branch), detail)
+        }
         Record::LateResult { branch, .. } => Line::of("late_result", name(branch), LATE_RESULT),
         Record::Resolved { branch, committed, open, reason } => {
             let (what, detail) = resolved(view, branch, committed, reason);

@@ -26,7 +26,7 @@ use crate::model::{
 const MESSAGE_BYTES_MAX: usize = 900;
 /// The range of a function's wish to be called later, as for a service's `Retry-After`.
 const RETRY_AFTER_MS_MIN: u64 = 100;
-const RETRY_AFTER_MS_MAX: u64 = 300_000;
+const RETRY_AFTER_MS_MAX: u64 = handfast_saga::WAIT_MS_MAX;
 /// The end of a suspect's lease.
 const SUSPECT_MARK: &str = "/s";
 

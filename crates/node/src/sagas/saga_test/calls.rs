@@ -157,10 +157,15 @@ impl<'a> Run<'a> {
         let input = match reply {
             Some(Reply::Done(output)) => {
                 let output = wanted.filling.output(branch, output);
-                if matches!(verb, Verb::Do | Verb::Try) {
-                    self.check_output(&wanted.filling, branch, &output);
+                let checked = matches!(verb, Verb::Do | Verb::Try)
+                    .then(|| self.check_output(&wanted.filling, branch, &output));
+                match checked.and_then(|it| wanted.filling.reason_to_pause(branch, &output).or(it))
+                {
+                    Some(detail) => {
+                        Input::AnsweredInPart { run: RUN, branch, output, detail, took_ms }
+                    }
+                    None => reply_input(verb, RUN, target, Reply::Done(output), took_ms),
                 }
-                reply_input(verb, RUN, target, Reply::Done(output), took_ms)
             }
             Some(reply) => reply_input(verb, RUN, target, reply, took_ms),
             None => {
@@ -171,12 +176,11 @@ impl<'a> Run<'a> {
     }
 
     /// Aborts the run, as a node does, if a call after the commit cannot take this output.
-    fn check_output(&mut self, filling: &Filling, branch: Index, output: &Proof) {
+    /// If the step is to pause instead, returns the reason.
+    fn check_output(&mut self, filling: &Filling, branch: Index, output: &Proof) -> Option<String> {
         let is_checked = filling.is_output_checked(branch);
-        let known = self.saved.known.as_ref().filter(|it| is_checked && it.decision.is_none());
-        let Some(new) = known.and_then(|known| NewOutput::of(known, branch, output)) else {
-            return;
-        };
+        let known = self.saved.known.as_ref().filter(|it| is_checked && it.decision.is_none())?;
+        let new = NewOutput::of(known, branch, output)?;
         let (input, outputs) = new.values();
         let checked = new.check_users(|name| self.test.content_type_of(name)).and_then(|users| {
             for (at, planned) in users {
@@ -188,10 +192,13 @@ impl<'a> Run<'a> {
             }
             Ok(())
         });
-        if let Err(problem) = checked {
+        let problem = checked.err()?;
+        let reason_to_pause = NewOutput::reason_to_pause(known, &self.live, branch, &problem);
+        if reason_to_pause.is_none() {
             let reason = problem.line();
             self.answer(0, command_input(RequestId(1), Command::Abort, &reason, "the node"));
         }
+        reason_to_pause
     }
 
     fn answer_without_call(&mut self, wanted: &WantedCall, reply: Reply) {

@@ -233,6 +233,14 @@ impl<'a> Run<'a> {
         {
             return Some(());
         }
+        // The report shows the pause, and not the deadline that would end it if nobody acted.
+        if let PlannedEvent::Input(input) = &event
+            && let Input::Fired(Timer::Deadline(_)) = **input
+            && let Some(known) = &self.saved.known
+            && (0..).take(known.branches.len()).any(|at| known.is_paused(at))
+        {
+            return Some(());
+        }
         self.now_ms = at_ms;
         match event {
             PlannedEvent::Input(input) => self.step(*input),

@@ -203,7 +203,7 @@ fn as_sent(view: &CallView) -> Option<String> {
 fn why_stuck(b: &BranchView, now_ms: u64) -> String {
     let mut text = format!("  Branch {} is STUCK and waits for a person", b.name);
     if b.is_paused() {
-        text.push_str("; it has used up its retries, and is paused");
+        text.push_str("; it is paused");
     } else if let Some(at) = b.next_attempt_at_ms {
         let _ = write!(text, "; the next attempt comes {}", soon(at, now_ms));
     } else if let Some(worker) = b.waits_for.as_ref().filter(|_| is_function(b)) {
@@ -256,7 +256,7 @@ fn stuck_branch(t: &TransactionView, b: &BranchView, now_ms: u64) -> String {
     let whole = format!("edit {gid} --branch-file FILE --reason '…'");
     let mut words = Vec::new();
     let mut word = |when: &str, what: String| words.push((when.to_owned(), what));
-    if let Some(rule) = failed_rule(b) {
+    if let Some(rule) = failed_rule(b).filter(|_| not_called(b).is_none()) {
         let when = if rule == "until" { "give another time" } else { "give another condition" };
         word(when, format!("edit {gid} {name} --{rule} '…' --reason '…'"));
     } else if may_retry_help(t, b) {
@@ -264,6 +264,9 @@ fn stuck_branch(t: &TransactionView, b: &BranchView, now_ms: u64) -> String {
     }
     match b.kind {
         BranchKind::Step if b.wait => word("go on without it", resolve("--done")),
+        // Before the decision, only a step can be resolved.
+        BranchKind::Deliver if !is_decided => word("send something else", whole),
+        BranchKind::Prepare if b.is_paused() => {}
         _ if b.items.is_some() => {
             word("call something else", whole);
             ends_of_items(t, b, is_decided)
