@@ -21,7 +21,7 @@ class BookingSaga {
   record Input(UUID id, String customer, String seat, String card) {}
 
   @Bean
-  Saga<Input> booking(DataSource source, CardProvider provider) {
+  Saga<Input> booking(DataSource source, Tickets tickets, CardProvider provider) {
     Database db = Database.of(source);
     Saga<Input> saga =
         Saga.of("booking", 1, Input.class)
@@ -32,8 +32,7 @@ class BookingSaga {
             .deadline(Duration.ofDays(1));
 
     var quote =
-        saga.transaction(
-                "quote", Integer.class, db, (sql, call) -> new Tickets(sql).quote(call.input()))
+        saga.transaction("quote", Integer.class, db, (sql, call) -> tickets.quote(call.input()))
             .with(step -> step.compensation("easy"));
 
     var charge =
@@ -45,16 +44,14 @@ class BookingSaga {
             // By the key, because the charge's id is unknown if the provider's response was lost.
             .undo("refund", call -> provider.refund(call.key()));
 
-    saga.transaction(
-            "issue", db, (sql, call) -> new Tickets(sql).issue(call.input(), call.output(charge)))
+    saga.transaction("issue", db, (sql, call) -> tickets.issue(call.input(), call.output(charge)))
         .needs(charge)
         .with(step -> step.retry(Retry.create().attempts(3)))
-        .undo("revoke", (sql, call, nothing) -> new Tickets(sql).revoke(call.input()));
+        .undo("revoke", (sql, call, nothing) -> tickets.revoke(call.input()));
 
     saga.add(Branch.delivery("record", "events").message(ticketIssued()));
-    saga.afterCommit("confirm", db, (sql, call) -> new Tickets(sql).confirm(call.input()));
-    saga.afterAbort(
-        "reject", db, (sql, call) -> new Tickets(sql).reject(call.input(), reasonOf(call)));
+    saga.afterCommit("confirm", db, (sql, call) -> tickets.confirm(call.input()));
+    saga.afterAbort("reject", db, (sql, call) -> tickets.reject(call.input(), reasonOf(call)));
     return saga;
   }
 

@@ -17,12 +17,12 @@ class FreeSeats {
   record TicketIssued(UUID booking, String seat, String customer) {}
 
   @Bean
-  ReadModel freeSeatsModel(Handfast hf, DataSource source) {
+  ReadModel freeSeatsModel(Handfast hf, DataSource source, Tickets tickets) {
     return ReadModel.of(
         hf,
         "free_seats",
         EventFilter.all().types("TicketIssued"),
         Database.of(source),
-        (sql, event) -> new Tickets(sql).countAsSold(event.data(TicketIssued.class).seat()));
+        (sql, event) -> tickets.countAsSold(event.data(TicketIssued.class).seat()));
   }
 }

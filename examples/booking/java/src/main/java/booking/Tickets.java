@@ -2,17 +2,16 @@ package booking;
 
 import booking.BookingSaga.Input;
 import dev.handfast.service.Refused;
-import java.sql.Connection;
 import org.springframework.jdbc.core.simple.JdbcClient;
-import org.springframework.jdbc.datasource.SingleConnectionDataSource;
+import org.springframework.stereotype.Component;
 
-/** The worker's statements, in the transaction of one step or event. */
+/** The worker's statements. Each is in the transaction of the step or event that calls it. */
+@Component
 class Tickets {
   private final JdbcClient db;
 
-  /** Spring's own {@code JdbcClient} would take another connection, and commit by itself. */
-  Tickets(Connection sql) {
-    db = JdbcClient.create(new SingleConnectionDataSource(sql, true));
+  Tickets(JdbcClient db) {
+    this.db = db;
   }
 
   int quote(Input input) {

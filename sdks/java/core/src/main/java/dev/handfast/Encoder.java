@@ -43,6 +43,9 @@ record Encoder(JsonCodec codec, boolean isDefinition, boolean readsTemplates) {
         (name, value) -> {
           try {
             tree.put(name, value(value, part instanceof Call));
+            if (isDefinition) {
+              Values.checkFitsDouble(tree.get(name));
+            }
           } catch (IllegalArgumentException e) {
             throw new IllegalArgumentException(name + ": " + e.getMessage(), e.getCause());
           }

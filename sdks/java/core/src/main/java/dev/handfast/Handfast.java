@@ -1,6 +1,5 @@
 package dev.handfast;
 
-import dev.handfast.internal.Backoff;
 import dev.handfast.internal.Edition;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
@@ -42,14 +41,9 @@ import org.jspecify.annotations.Nullable;
  */
 @NullMarked
 public final class Handfast {
-  // After so many tries of others, the latest one is looked up.
-  private static final int SKIP_EVERY = 8;
-  private static final Duration RETRIES_WITHIN = Duration.ofDays(1);
-
   final NodeCalls calls;
   final SessionLeases leases;
-  final StartWarning startWarning = new StartWarning();
-  final Edition edition;
+  final ThreadTransactions threadTransactions = new ThreadTransactions();
   final boolean startsWithoutNode;
   private final JsonCodec codec;
   private final BlockRunner runner;
@@ -67,9 +61,7 @@ public final class Handfast {
                 trace,
                 settings.failsFast));
     leases = new SessionLeases(calls.transport);
-    edition = settings.edition;
-    startsWithoutNode =
-        Objects.requireNonNullElse(settings.startsWithoutNode, edition.startsWithoutNode());
+    startsWithoutNode = settings.startsWithoutNode;
     codec = settings.codec;
     runner = settings.runner;
   }
@@ -104,29 +96,7 @@ public final class Handfast {
    * @param attempts how often this caller runs the block at most
    */
   public Result retry(Request request, int attempts, Block block) {
-    if (!(request.fields.get(Wire.BeginTransaction.GID) instanceof String key) || attempts < 1) {
-      throw new IllegalArgumentException(
-          "retry needs a gid, such as an order's id, and 1 or more attempts");
-    }
-    Backoff backoff = new Backoff(Duration.ofMillis(20), RETRIES_WITHIN);
-    int left = attempts;
-    for (int number = 1; ; ) {
-      Opener opener = new Opener(this, request.gid(Names.gidOfTry(key, number)));
-      try {
-        return runBlock(opener, block);
-      } catch (AbortedException aborted) {
-        // Two tries could commit if one were opened before the abort of the last is certain.
-        if (!opener.isAborted()) {
-          throw aborted;
-        } else if (!opener.isTaken() && (!aborted.retryable() || --left == 0 || !backoff.pause())) {
-          throw aborted;
-        }
-      }
-      number++;
-      if (opener.isTaken() && number % SKIP_EVERY == 0) {
-        number = calls.latestTry(key, number);
-      }
-    }
+    return Tries.run(this, request, attempts, block);
   }
 
   /**
@@ -154,7 +124,7 @@ public final class Handfast {
     return value.get();
   }
 
-  private Result runBlock(Opener opener, Block block) {
+  Result runBlock(Opener opener, Block block) {
     Result earlier = opener.open();
     if (earlier != null) {
       return earlier;
@@ -225,18 +195,36 @@ public final class Handfast {
    * timeout. The same gid with the same input is the same run.
    */
   public Result runSaga(SagaRun run) {
-    startWarning.noteStart(run.name);
+    threadTransactions.checkStart(run.name);
     Duration delay = run.duration(Wire.RunSaga.DELAY_MS, Duration.ZERO);
     return run(run.path(), Parent.addTo(run.headers), encode(run), Branch.DEFAULT_STEP, delay);
   }
 
   /**
-   * Is {@link #runSaga}, but returns the gid as soon as the node has the run. Neither takes part in
-   * a transaction: for that, use {@link Transaction#startSaga}.
+   * Is {@link #runSaga}, but returns the gid as soon as the node has the run. Both throw
+   * IllegalStateException inside a transaction: use {@link Transaction#startSaga} there.
    */
   public String startSaga(SagaRun run) {
-    startWarning.noteStart(run.name);
+    threadTransactions.checkStart(run.name);
     return start(run.path(), Parent.addTo(run.headers), encode(run), Duration.ZERO);
+  }
+
+  /**
+   * Runs work whose effects stay even if the thread's transaction, or its step, rolls back. It may
+   * start sagas through this client, and Spring's beans commit by themselves in it.
+   */
+  public <T extends @Nullable Object, E extends Exception> T outsideTransaction(
+      OutsideWork.WithValue<T, E> work) throws E {
+    return threadTransactions.outside(work);
+  }
+
+  /** Is {@link #outsideTransaction(OutsideWork.WithValue)} for work without a value. */
+  public <E extends Exception> void outsideTransaction(OutsideWork<E> work) throws E {
+    threadTransactions.outside(
+        () -> {
+          work.run();
+          return null;
+        });
   }
 
   /** Writes requests to the outbox table, in the transaction that the connection is in. */
@@ -254,7 +242,7 @@ public final class Handfast {
 
   /**
    * Waits for the outcome of a transaction, also while the node is away, and also in another
-   * process. After a restart, the outcome is that of the newest try.
+   * process. After a restart or a {@link #retry}, the outcome is that of the newest try.
    *
    * @throws PausedException if the run waits for an operator
    * @throws UnknownOutcomeException if the time is over first
@@ -363,7 +351,7 @@ public final class Handfast {
               .plus(delay)
               .plus(calls.transport.timeout())
               .minusNanos(System.nanoTime() - began);
-      seen = calls.pollNewestTry(seen.gid(), left);
+      seen = calls.pollRestarts(seen.gid(), left);
     }
     return seen.result(false, codec);
   }
@@ -391,17 +379,16 @@ public final class Handfast {
         };
     private HttpClient http;
     private Supplier<Map<String, String>> trace;
-    private Edition edition = Edition.NONE;
-    @Nullable Boolean startsWithoutNode;
+    private boolean startsWithoutNode = true;
     private boolean failsFast;
 
     private Builder(String urls) {
       this.urls = Objects.requireNonNull(urls, "the node's address is null");
     }
 
-    /** Chooses the defaults of an edition, which is 2027. An option that you set still wins. */
+    /** Accepts only 2027, and has no effect. */
     public Builder edition(int year) {
-      this.edition = Edition.of(year);
+      Edition.check(year);
       return this;
     }
 
@@ -447,7 +434,7 @@ public final class Handfast {
 
     /**
      * Lets workers, consumers and the registration of sagas start while the node is down. They then
-     * connect in the background. Otherwise their start throws. An edition turns it on.
+     * connect in the background. Otherwise their start throws. The default is true.
      */
     public Builder startWithoutNode(boolean isOn) {
       this.startsWithoutNode = isOn;

@@ -1,6 +1,6 @@
 package dev.handfast;
 
-import dev.handfast.internal.Edition;
+import dev.handfast.internal.Framework;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
@@ -16,7 +16,6 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import java.util.function.BooleanSupplier;
 import java.util.function.Function;
 
 /** Loading this class gives {@link Internals} its instance. */
@@ -49,7 +48,9 @@ final class InternalAccess extends Internals {
     if (earlier != null) {
       throw new AlreadyCommittedException(earlier);
     }
-    return new OpenTransaction(opener);
+    var opened = new OpenTransaction(opener);
+    ThreadTransactions.forget(opened);
+    return opened;
   }
 
   @Override
@@ -63,26 +64,13 @@ final class InternalAccess extends Internals {
   }
 
   @Override
-  public void warnOfStarts(Handfast client, BooleanSupplier isInTransaction, String alternative) {
-    client.startWarning.frameworkAlternative = alternative;
-    client.startWarning.isInFrameworkTransaction = isInTransaction;
+  public void setFramework(Handfast client, Framework framework) {
+    client.threadTransactions.framework = framework;
   }
 
   @Override
   public boolean startsWithoutNode(Handfast client) {
     return client.startsWithoutNode;
-  }
-
-  @Override
-  public void preferStartWithNode(Handfast.Builder builder) {
-    if (builder.startsWithoutNode == null) {
-      builder.startWithoutNode(false);
-    }
-  }
-
-  @Override
-  public Edition edition(Handfast client) {
-    return client.edition;
   }
 
   @Override

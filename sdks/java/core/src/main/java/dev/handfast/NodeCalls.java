@@ -176,15 +176,36 @@ final class NodeCalls {
   }
 
   /** Is {@link #poll} until an outcome or a pause, and follows restarts. */
+  Outcome pollRestarts(String gid, Duration within) {
+    return pollFollowing(gid, within, List.of(Wire.Transaction.RESTARTED_AS));
+  }
+
+  /**
+   * Also follows the tries of {@link Handfast#retry}. It is only for the application's own wait: a
+   * try that asks for its outcome must not take another caller's commit for its own.
+   */
   Outcome pollNewestTry(String gid, Duration within) {
+    return pollFollowing(
+        gid, within, List.of(Wire.Transaction.RESTARTED_AS, Wire.Transaction.LATER_TRY));
+  }
+
+  private Outcome pollFollowing(String gid, Duration within, List<String> links) {
     long began = System.nanoTime();
     Outcome seen = poll(gid, within, Outcome::isKnownOrPaused);
-    while (seen.view() != null && !seen.view().text(Wire.Transaction.RESTARTED_AS).isEmpty()) {
-      String next = seen.view().text(Wire.Transaction.RESTARTED_AS);
+    while (seen.view() != null) {
+      String next =
+          links.stream()
+              .map(seen.view()::text)
+              .filter(it -> !it.isEmpty())
+              .findFirst()
+              .orElse(null);
+      if (next == null) {
+        break;
+      }
       seen = poll(next, within.minusNanos(System.nanoTime() - began), Outcome::isKnownOrPaused);
       if (seen.view() == null) {
         // The next try may begin later, or have committed, so a refusal to tell is no failure.
-        return new Outcome(gid, null, "it was restarted as " + next + ": " + seen.why(), null);
+        return new Outcome(gid, null, "its next try is " + next + ": " + seen.why(), null);
       }
     }
     return seen;

@@ -74,7 +74,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
 
   Transaction(Member member) {
     this.member = member;
-    StartWarning.noteBegin(this);
+    ThreadTransactions.noteBegin(this);
   }
 
   /** The name of the transaction. */

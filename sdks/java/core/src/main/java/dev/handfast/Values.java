@@ -103,7 +103,7 @@ final class Values {
       }
       return hasTemplates && !isTemplate ? Template.escape(text) : source;
     } else if (tree instanceof BigDecimal || tree instanceof BigInteger) {
-      return exactNumber(new BigDecimal(tree.toString()));
+      return wholeIfShort(new BigDecimal(tree.toString()));
     } else if (tree instanceof List<?> items) {
       return items.stream().map(item -> exact(item, hasTemplates)).toList();
     } else if (tree instanceof Map<?, ?> map) {
@@ -114,21 +114,33 @@ final class Values {
     return tree;
   }
 
-  /** The node has 64-bit integers, with or without a sign, and floating-point numbers. */
-  private static Number exactNumber(BigDecimal number) {
+  /** Writes an integer of 64 bits, with or without a sign, as one: 1000, and not 1E+3. */
+  private static Number wholeIfShort(BigDecimal number) {
     if (number.scale() <= 0 && (long) number.precision() - number.scale() <= LONG_DIGITS) {
       BigInteger whole = number.toBigInteger();
       if (whole.bitLength() <= (whole.signum() < 0 ? Long.SIZE - 1 : Long.SIZE)) {
         return whole;
       }
     }
+    return number;
+  }
+
+  /** For the {@link #exact} tree of a definition, whose decimals the node stores as doubles. */
+  static void checkFitsDouble(Object tree) {
+    if (tree instanceof BigDecimal number && !fitsDouble(number)) {
+      throw new IllegalArgumentException("the node would round this number: send it as a string");
+    } else if (tree instanceof List<?> items) {
+      items.forEach(Values::checkFitsDouble);
+    } else if (tree instanceof Map<?, ?> fields) {
+      fields.values().forEach(Values::checkFitsDouble);
+    }
+  }
+
+  private static boolean fitsDouble(BigDecimal number) {
     double nearest = number.doubleValue();
     boolean isShort = number.precision() <= DOUBLE_DIGITS && Math.abs(nearest) >= Double.MIN_NORMAL;
-    if (Double.isFinite(nearest)
-        && (isShort || BigDecimal.valueOf(nearest).compareTo(number) == 0)) {
-      return number;
-    }
-    throw new IllegalArgumentException("the node would round this number: send it as a string");
+    return Double.isFinite(nearest)
+        && (isShort || BigDecimal.valueOf(nearest).compareTo(number) == 0);
   }
 
   private static IllegalArgumentException noTemplate() {

@@ -83,7 +83,8 @@ class ValuesTest {
   }
 
   @Test
-  void aNumberThatTheNodeWouldRoundIsRefused() {
+  void aRequestKeepsAllDigitsAndADefinitionRefusesToRound() {
+    Encoder definition = new Encoder(new PlainCodec(), true);
     for (String kept :
         List.of(
             "18446744073709551615",
@@ -92,17 +93,20 @@ class ValuesTest {
             "1E+300",
             "0.30000000000000004")) {
       assertEquals(kept, body(new BigDecimal(kept)));
+      definition.encode(Call.of("POST /").body(new BigDecimal(kept)));
     }
-    for (String rounded :
+    for (String exact :
         List.of(
+            "99999999999999.99",
             "18446744073709551617",
             "-9223372036854775809",
             "9007199254740993.0",
             "0.12345678901234567890",
             "1E+999999999",
             "1E-400")) {
-      assertThrows(
-          IllegalArgumentException.class, () -> body(List.of(new BigDecimal(rounded))), rounded);
+      assertEquals(exact, body(new BigDecimal(exact)));
+      Call call = Call.of("POST /").body(List.of(new BigDecimal(exact)));
+      assertThrows(IllegalArgumentException.class, () -> definition.encode(call), exact);
     }
     assertThrows(IllegalArgumentException.class, () -> body(Double.NaN));
   }

@@ -18,6 +18,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Objects;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
@@ -30,6 +31,7 @@ import java.util.stream.Stream;
  */
 record Fingerprint(Map<String, String> parts, boolean isOfWholeBody) {
   private static final int DEPTH_MAX = 128;
+  private static final List<String> FORMER_CALLER = List.of("authorization", "cookie");
   private static final Object MISSING = new Object();
   private static final Pattern BOUNDARY = Pattern.compile("(?i);\\s*boundary=([^;]*)");
 
@@ -93,6 +95,15 @@ record Fingerprint(Map<String, String> parts, boolean isOfWholeBody) {
       // The data of headers begins with 0 or 1, so no header can pass for a user.
       return digest(new byte[] {2}, sized(userId.getBytes(UTF_8)));
     }
+    return ofHeaders(rule.caller, head);
+  }
+
+  /** The caller under which version 0.6.0 stored the request by default. It is empty for none. */
+  static String formerCallerOf(RequestHead head) {
+    return Objects.requireNonNullElse(ofHeaders(FORMER_CALLER, head), "");
+  }
+
+  private static String ofHeaders(List<String> sources, RequestHead head) {
     List<String> cookies =
         head.values("cookie").stream()
             .flatMap(line -> Stream.of(line.split(";")))
@@ -100,7 +111,7 @@ record Fingerprint(Map<String, String> parts, boolean isOfWholeBody) {
             .filter(cookie -> !cookie.isEmpty())
             .toList();
     ByteArrayOutputStream data = new ByteArrayOutputStream();
-    for (String source : rule.caller) {
+    for (String source : sources) {
       boolean isCookie = source.startsWith("cookie:");
       String name = isCookie ? source.split(":", 2)[1] : source.toLowerCase(Locale.ROOT);
       Stream<String> values = (name.equals("cookie") ? cookies : head.values(name)).stream();

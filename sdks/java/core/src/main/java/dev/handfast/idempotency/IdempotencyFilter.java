@@ -1,10 +1,10 @@
 package dev.handfast.idempotency;
 
 import dev.handfast.Handfast;
-import dev.handfast.internal.Internals;
 import jakarta.servlet.DispatcherType;
 import jakarta.servlet.Filter;
 import jakarta.servlet.FilterChain;
+import jakarta.servlet.FilterConfig;
 import jakarta.servlet.ServletException;
 import jakarta.servlet.ServletRequest;
 import jakarta.servlet.ServletResponse;
@@ -22,6 +22,9 @@ import java.util.concurrent.atomic.AtomicBoolean;
 /**
  * Runs each request with an {@code Idempotency-Key} once, and replays its response. The keys are at
  * the node. Map it for the dispatches {@code REQUEST} and {@code ASYNC}, after authentication.
+ *
+ * <p>It starts only if it can tell the callers of all requests apart: by {@link #user}, {@link
+ * #principal} or {@link #caller}, or by each rule's own {@link KeyRule#caller}.
  */
 public final class IdempotencyFilter implements Filter {
   private static final String EXCHANGE = KeyedExchange.class.getName();
@@ -32,6 +35,8 @@ public final class IdempotencyFilter implements Filter {
   private final Keys keys;
   private final boolean usesPrincipal;
   private final UserResolver users;
+  // It is null if each request has a caller.
+  private final KeyRule ruleWithoutCaller;
   private final AtomicBoolean hasWarnedOfNoUser = new AtomicBoolean();
 
   /**
@@ -39,30 +44,60 @@ public final class IdempotencyFilter implements Filter {
    * @param rules a request follows the first that matches, or else the defaults
    */
   public IdempotencyFilter(Handfast client, String service, List<KeyRule> rules) {
-    this(
-        new Keys(client, service, rules),
-        Internals.get().edition(client).usesPrincipalAsCaller(),
-        null);
+    this(new Keys(client, service, rules), false, null);
   }
 
   private IdempotencyFilter(Keys keys, boolean usesPrincipal, UserResolver users) {
     this.keys = keys;
     this.usesPrincipal = usesPrincipal;
     this.users = users;
+    this.ruleWithoutCaller =
+        usesPrincipal || users != null ? null : keys.ruleWithoutCaller().orElse(null);
   }
 
   /**
    * Returns a copy in which the user's id alone tells callers apart, so that a retry with a renewed
-   * token gets the stored response. If the client has an edition, the default is the name of the
-   * request's principal, except under a rule with its own {@link KeyRule#caller}.
+   * token gets the stored response. For a request without an id, the named headers count, or else
+   * {@code Authorization}.
    */
   public IdempotencyFilter user(UserResolver resolver) {
     return new IdempotencyFilter(keys, usesPrincipal, Objects.requireNonNull(resolver, "resolver"));
   }
 
+  /**
+   * Returns a copy in which the name of the request's principal is its user's id, unless there is a
+   * {@link #user}, or the request's rule has a caller.
+   */
+  public IdempotencyFilter principal() {
+    return new IdempotencyFilter(keys, true, users);
+  }
+
+  /** Returns a copy with this {@link KeyRule#caller} for each request whose rule has none. */
+  public IdempotencyFilter caller(String... sources) {
+    return new IdempotencyFilter(keys.withCaller(sources), usesPrincipal, users);
+  }
+
+  /** Throws IllegalStateException if a request could have a key, and no declared caller. */
+  @Override
+  public void init(FilterConfig unused) {
+    checkCallers();
+  }
+
+  private void checkCallers() {
+    if (ruleWithoutCaller != null) {
+      throw new IllegalStateException(
+          ruleWithoutCaller
+              + " has no `caller`, so a retry could run again, or get another caller's response:"
+              + " name the user with `user(…)` or `principal()`, name headers as in"
+              + " `caller(\"X-Api-Key\")`, or share all keys with `caller(\"nobody\")`");
+    }
+  }
+
   @Override
   public void doFilter(ServletRequest request, ServletResponse response, FilterChain chain)
       throws IOException, ServletException {
+    // A filter that wraps this one may not have called `init`.
+    checkCallers();
     DispatcherType type = request.getDispatcherType();
     Object running = request.getAttribute(EXCHANGE);
     if (type == DispatcherType.ASYNC && running instanceof KeyedExchange exchange) {

@@ -16,6 +16,7 @@ import java.util.stream.Stream;
  */
 public final class KeyRule implements Cloneable {
   private static final String HEADER = "[!#$%&'*+.^_`|~0-9A-Za-z-]+";
+  private static final String NOBODY = "nobody";
   private static final int PARTS_MAX = 24;
   private static final int NAME_BYTES_MAX = 150;
 
@@ -26,7 +27,8 @@ public final class KeyRule implements Cloneable {
   boolean isKeyRequired;
   boolean isCallerRequired;
   boolean isCallerExplicit;
-  List<String> caller = List.of("authorization", "cookie");
+  // A rule that names no headers has these only for requests whose user has no id.
+  List<String> caller = List.of("authorization");
   List<String> headers = List.of();
   List<String> fields = List.of();
   Duration wait = Duration.ofSeconds(30);
@@ -80,11 +82,17 @@ public final class KeyRule implements Cloneable {
     return with(copy -> copy.isCallerRequired = true);
   }
 
-  /** The headers that identify the caller. {@code cookie:session} is one cookie. */
+  /**
+   * The headers that identify the caller. {@code cookie:session} is one cookie. With {@code
+   * nobody}, all requests share one set of keys.
+   */
   public KeyRule caller(String... sources) {
+    boolean isShared = Stream.of(sources).anyMatch(NOBODY::equalsIgnoreCase);
+    require(!isShared || sources.length == 1, "`caller` has `nobody`, so it can name no header");
     return with(
         copy -> {
-          copy.caller = checked("caller", HEADER + "|cookie:[^\\s=;,]+", sources);
+          copy.caller =
+              isShared ? List.of() : checked("caller", HEADER + "|cookie:[^\\s=;,]+", sources);
           copy.isCallerExplicit = true;
         });
   }

@@ -17,6 +17,8 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.Semaphore;
 import java.util.regex.Matcher;
@@ -39,7 +41,7 @@ final class Keys {
   private final Transport transport;
   private final JsonCodec codec;
   private final String service;
-  private final List<KeyRule> rules = new ArrayList<>();
+  private final List<KeyRule> rules;
   private final Semaphore followUps = new Semaphore(FOLLOW_UPS_MAX);
 
   /** A request either runs, or gets a response at once. */
@@ -53,16 +55,41 @@ final class Keys {
       throw new IllegalArgumentException(
           "the service's name must be 1 to 200 of visible ASCII, without spaces");
     }
+    rules = new ArrayList<>();
     for (KeyRule rule : ownRules) {
       rule.require(
           rules.stream().noneMatch(earlier -> earlier.route.hides(rule.route)),
           "it never applies, because an earlier rule does: change the order");
       rules.add(rule);
     }
-    rules.add(KeyRule.all());
+    KeyRule last = KeyRule.all();
+    if (rules.stream().noneMatch(earlier -> earlier.route.hides(last.route))) {
+      rules.add(last);
+    }
     this.transport = Internals.get().transport(client);
     this.codec = client.codec();
     this.service = service;
+  }
+
+  private Keys(Keys original, List<KeyRule> rules) {
+    this.transport = original.transport;
+    this.codec = original.codec;
+    this.service = original.service;
+    this.rules = rules;
+  }
+
+  /** Returns a copy in which each rule that names no caller has this one. */
+  Keys withCaller(String... sources) {
+    return new Keys(
+        this, rules.stream().map(rule -> lacksCaller(rule) ? rule.caller(sources) : rule).toList());
+  }
+
+  Optional<KeyRule> ruleWithoutCaller() {
+    return rules.stream().filter(Keys::lacksCaller).findFirst();
+  }
+
+  private static boolean lacksCaller(KeyRule rule) {
+    return !rule.isExempt && !rule.isCallerExplicit;
   }
 
   KeyRule ruleFor(String method, String decodedPath) {
@@ -95,7 +122,7 @@ final class Keys {
       return Refusal.CALLER_MISSING.reply(rule, detail);
     }
     Fingerprint fingerprint = Fingerprint.of(rule, head, body);
-    Map<String, Object> begin = bodyOf(fingerprint.parts(), caller);
+    Map<String, Object> begin = bodyOf(fingerprint.parts(), caller, head);
     begin.put(Wire.BeginKey.IF_UNKNOWN, rule.runsIfUnknown ? "run" : "refuse");
     begin.put(Wire.BeginKey.REQUEST, UUID.randomUUID().toString());
     if (rule.lease != null) {
@@ -145,7 +172,8 @@ final class Keys {
     Map<String, String> route = Fingerprint.ofRoute(rule, head, polled.group(2), polled.group(3));
     Response response =
         askOrFailFast(
-            key, plus(bodyOf(route, Fingerprint.callerOf(rule, head)), Wire.BeginKey.LOOK, true));
+            key,
+            plus(bodyOf(route, Fingerprint.callerOf(rule, head), head), Wire.BeginKey.LOOK, true));
     JsonObject done = bodyIn(response);
     if (done != null) {
       return Reply.replayed(rule, done);
@@ -186,8 +214,13 @@ final class Keys {
     return Refusal.KEY_REUSED.reply(rule, detail, Map.of(Wire.Problem.DIFFERS, parts));
   }
 
-  private static Map<String, Object> bodyOf(Map<String, String> fingerprint, String caller) {
+  private static Map<String, Object> bodyOf(
+      Map<String, String> fingerprint, String caller, RequestHead head) {
     Map<String, Object> body = new HashMap<>(Map.of(Wire.BeginKey.FINGERPRINT, fingerprint));
+    String former = Fingerprint.formerCallerOf(head);
+    if (!former.equals(Objects.requireNonNullElse(caller, ""))) {
+      body.put(Wire.BeginKey.FORMER_CALLER, former);
+    }
     return caller == null ? body : plus(body, Wire.BeginKey.CALLER, caller);
   }
 

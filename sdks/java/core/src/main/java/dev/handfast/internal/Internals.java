@@ -21,7 +21,6 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
-import java.util.function.BooleanSupplier;
 import java.util.function.Function;
 
 /** Gives the SDK's other packages what the public types keep from applications. */
@@ -87,20 +86,10 @@ public abstract class Internals {
   /** Is {@link Transaction#startSaga}, so a failure to write the input aborts too. */
   public abstract void startSaga(Transaction transaction, Function<JsonCodec, SagaRun> run);
 
-  /**
-   * Lets the client also warn of its own starts inside a framework's transaction.
-   *
-   * @param alternative the expression through which the application should start the saga
-   */
-  public abstract void warnOfStarts(
-      Handfast client, BooleanSupplier isInTransaction, String alternative);
+  /** Lets the client see a framework's transactions too. */
+  public abstract void setFramework(Handfast client, Framework framework);
 
   public abstract boolean startsWithoutNode(Handfast client);
-
-  /** Turns that off against the edition, unless the application has set it on the builder. */
-  public abstract void preferStartWithNode(Handfast.Builder builder);
-
-  public abstract Edition edition(Handfast client);
 
   public abstract Timings timings(Handfast client);
 

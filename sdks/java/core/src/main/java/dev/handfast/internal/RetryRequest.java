@@ -9,8 +9,8 @@ import java.util.stream.Stream;
 /** The request of a {@link RetryLater}, as the node takes it. */
 public record RetryRequest(long afterMs, String message) {
   private static final int CAUSES_MAX = 32;
-  // It only prevents an overflow, because the node has a narrower range.
-  private static final Duration AFTER_MAX = Duration.ofDays(1);
+  // It only prevents an overflow, because no run has a later deadline.
+  private static final Duration AFTER_MAX = Duration.ofDays(100 * 366);
 
   /** Looks at the exception, which may be null, and at its causes. */
   public static Optional<RetryRequest> in(Throwable thrown) {

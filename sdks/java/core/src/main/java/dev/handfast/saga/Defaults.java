@@ -16,12 +16,21 @@ final class Defaults {
   private static final Pattern DATE = Pattern.compile("(\\d{4})-\\d\\d-\\d\\d");
   private static final long YEAR_SECONDS = 366 * 86_400;
 
+  /** Two readings of a value differ. */
+  static final class GeneratedException extends IllegalArgumentException {
+    private static final long serialVersionUID = 1;
+
+    GeneratedException(String message) {
+      super(message);
+    }
+  }
+
   private Defaults() {}
 
   /**
    * Reads a tree, and warns of a default that may come from the clock.
    *
-   * @throws IllegalArgumentException if two readings differ
+   * @throws GeneratedException if two readings differ
    */
   static <T> T readFixed(
       Object tree,
@@ -32,7 +41,7 @@ final class Defaults {
     T value = read.apply(tree);
     String path = Difference.find(value, read.apply(tree), name);
     if (path != null) {
-      throw new IllegalArgumentException(
+      throw new GeneratedException(
           "`%s` is made by a function, so each step and undo would get another value: send it"
               .formatted(path));
     }

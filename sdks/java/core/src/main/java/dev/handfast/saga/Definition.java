@@ -1,6 +1,7 @@
 package dev.handfast.saga;
 
 import dev.handfast.JsonCodec;
+import dev.handfast.internal.Edition;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.Timings;
 import dev.handfast.internal.Wire;
@@ -54,8 +55,8 @@ final class Definition {
   private final Map<Object, Object> stepOptions = new LinkedHashMap<>();
   private final Set<Output<?>> readOutputs = new HashSet<>();
   private final Set<Output<?>> firstFunctions = new HashSet<>();
-  private final Set<Output<?>> pausingSteps = new HashSet<>();
-  private final Map<Output<?>, String> outputsForNothing = new ConcurrentHashMap<>();
+  private final Set<Output<?>> abortingSteps = new HashSet<>();
+  private final Map<Output<?>, String> placeholders = new ConcurrentHashMap<>();
   private final Set<String> warnedSubjects = ConcurrentHashMap.newKeySet();
 
   /** Throws IllegalArgumentException if the declaration has a mistake. */
@@ -81,10 +82,9 @@ final class Definition {
       }
       Object onExhausted =
           fields.getOrDefault(
-              Wire.Branch.ON_EXHAUSTED,
-              saga.defaults.getOrDefault(Wire.Defaults.ON_EXHAUSTED, saga.edition.onExhausted()));
-      if ("step".equals(fields.get(Wire.Branch.KIND)) && "pause".equals(onExhausted)) {
-        pausingSteps.add(branch);
+              Wire.Branch.ON_EXHAUSTED, saga.defaults.get(Wire.Defaults.ON_EXHAUSTED));
+      if ("step".equals(fields.get(Wire.Branch.KIND)) && "abort".equals(onExhausted)) {
+        abortingSteps.add(branch);
       }
       moveStepOptions(fields);
       branches.put(branch, fields);
@@ -114,10 +114,12 @@ final class Definition {
         throw new IllegalArgumentException("saga " + saga + " is declared twice");
       }
     }
-    for (Definition definition : definitions.values()) {
-      definition.functions.values().forEach(definition::checkNullTests);
-    }
     return definitions;
+  }
+
+  /** A stored version is not checked again, because its open runs need their worker. */
+  void checkBeforeStoring() {
+    functions.values().forEach(this::checkNullTests);
   }
 
   /** A function with an output type may return null too, and then looks as if it had not run. */
@@ -128,12 +130,10 @@ final class Definition {
     String message =
         "a condition tests the output of `%s`, which may return nothing: ".formatted(step.name)
             + "to test the step, write `refused(%1$s)` or `ran(%1$s)`".formatted(step.name);
-    if (!saga.edition.guessesOutputForNothing()
-        && Nothing.isUnclear(branches.get(step), branches.values())) {
+    if (Nothing.isUnclear(branches.get(step), branches.values())) {
       throw mistake(message);
     }
-    boolean isGuessed = step.type == Void.class && !outputForNothing(step).equals("null");
-    if (isGuessed || Nothing.isComparedWithNull(step.name, branches.values())) {
+    if (Nothing.isComparedWithNull(step.name, branches.values())) {
       warn(message);
     }
   }
@@ -192,17 +192,16 @@ final class Definition {
     return firstFunctions.contains(function);
   }
 
-  /** Whether it is a step that waits for an operator when its retries are over. */
-  boolean pauses(Output<?> function) {
-    return pausingSteps.contains(function);
+  /** Whether it is a step that says, or whose saga says, to abort when its retries are over. */
+  boolean aborts(Output<?> function) {
+    return abortingSteps.contains(function);
   }
 
-  /** The JSON that a step of the type {@code Void} responds with. */
-  String outputForNothing(Output<?> step) {
-    if (!saga.edition.guessesOutputForNothing()) {
-      return "null";
-    }
-    return outputsForNothing.computeIfAbsent(
+  /**
+   * The JSON of a step of the type {@code Void}, in a version that is stored without an edition.
+   */
+  String placeholderOf(Output<?> step) {
+    return placeholders.computeIfAbsent(
         step, key -> Nothing.outputFor(branches.get(key), branches.values()));
   }
 
@@ -354,6 +353,7 @@ final class Definition {
     Map<String, Object> tree = new LinkedHashMap<>();
     tree.put(Wire.SagaDefinition.NAME, saga.name());
     tree.put(Wire.SagaDefinition.VERSION, (long) saga.version());
+    tree.put(Wire.SagaDefinition.EDITION, Edition.YEAR);
     tree.putAll(saga.settings);
     if (!saga.labels.isEmpty()) {
       tree.put(Wire.SagaDefinition.LABELS, saga.labels);

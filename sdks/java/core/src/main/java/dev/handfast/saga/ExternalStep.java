@@ -156,11 +156,11 @@ public final class ExternalStep<I, O> extends SagaFunction<I, O> {
   }
 
   private Settled runDo(SagaCall<I> call) throws Exception {
-    return done(call.invoke("do", null, () -> action.run(call)), call.definition);
+    return done(call.invoke("do", null, () -> action.run(call)), call);
   }
 
   private Settled runUndo(SagaCall<I> call, byte[] json) throws Exception {
-    O output = undoTakesOutput ? outputIn(json, call.definition.codec()) : null;
+    O output = undoTakesOutput ? outputIn(json, call) : null;
     return call.invoke(
         "undo",
         null,

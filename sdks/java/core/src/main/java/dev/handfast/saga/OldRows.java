@@ -1,7 +1,6 @@
 package dev.handfast.saga;
 
 import dev.handfast.Handfast;
-import dev.handfast.ProblemException;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
@@ -40,15 +39,14 @@ final class OldRows {
 
   private final Transport transport;
   private final long afterMs;
-  private final boolean isExplicit;
+
   private final Map<Table, Set<String>> sagasByTable = new HashMap<>();
   private final CountDownLatch stopped = new CountDownLatch(1);
 
   /** The rows that the functions of one resource of workers have in one database. */
   private record Table(String resource, DataSource source) {}
 
-  OldRows(Handfast client, Collection<Definition> definitions, Duration after, boolean isExplicit) {
-    this.isExplicit = isExplicit;
+  OldRows(Handfast client, Collection<Definition> definitions, Duration after) {
     this.transport = Internals.get().transport(client);
     this.afterMs = after.toMillis();
     for (Definition definition : definitions) {
@@ -72,11 +70,7 @@ final class OldRows {
         try {
           removeEnded(table);
         } catch (SQLException | RuntimeException e) {
-          if (!isExplicit && e instanceof ProblemException p && p.code().equals("bad_time")) {
-            // The application has not asked for this time, so a short retention is no mistake.
-            LOG.log(Level.INFO, "the barrier's old rows stay: " + e.getMessage());
-            return;
-          } else if (stopped.getCount() > 0) {
+          if (stopped.getCount() > 0) {
             LOG.log(Level.WARNING, "the barrier's old rows are not removed: " + e.getMessage());
           }
           pauseMs = Math.min(pauseMs, AFTER_FAILURE_MS_MAX);

@@ -21,6 +21,9 @@ import java.util.Map;
  * @param definitions by labels such as {@code order@1}, in the order of their versions
  */
 record Registration(Handfast client, Map<String, Definition> definitions) {
+  /** With it, a definition matches a stored version that only lacks the edition. */
+  static final Map<String, String> NODE_KEYS = Map.of("Handfast-Keys", "node");
+
   private static final System.Logger LOG = System.getLogger("dev.handfast");
 
   private static final String CURE_FOR_OLD_VERSION =
@@ -60,6 +63,7 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
       throw new MissingHandlersException(missing);
     }
     checkResources(fresh);
+    fresh.forEach(Definition::checkBeforeStoring);
     newer.forEach(runs -> LOG.log(Level.WARNING, "another instance must serve a saga: " + runs));
     fresh.forEach(this::store);
     withOtherLimits.forEach(this::storeLimits);
@@ -73,9 +77,7 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
   private JsonObject compare(Definition own) {
     try {
       // Only the node knows which spellings mean the same.
-      return Internals.get()
-          .send(client, "POST", pathOf(own) + ":compare", own.toTree())
-          .object(Wire.Saga.DEFINITION);
+      return send("POST", pathOf(own) + ":compare", own, NODE_KEYS).object(Wire.Saga.DEFINITION);
     } catch (ProblemException e) {
       if (!e.code().equals("saga_version_taken")) {
         throw e;
@@ -223,11 +225,15 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
   }
 
   private JsonObject put(Definition definition) {
-    NodeRequest request =
-        NodeRequest.of("PUT", pathOf(definition), definition.toTree())
-            .headers(definition.saga().markedRoute());
-    Response response = Internals.get().transport(client).send(request);
-    return Internals.get().decode(response, "PUT");
+    Map<String, String> headers = new HashMap<>(NODE_KEYS);
+    headers.putAll(definition.saga().markedRoute());
+    return send("PUT", pathOf(definition), definition, headers);
+  }
+
+  private JsonObject send(
+      String method, String path, Definition body, Map<String, String> headers) {
+    NodeRequest request = NodeRequest.of(method, path, body.toTree()).headers(headers);
+    return Internals.get().decode(Internals.get().transport(client).send(request), method);
   }
 
   private void store(Definition definition) {

@@ -54,7 +54,7 @@ public final class Saga<I> {
   final Map<String, Object> settings = new LinkedHashMap<>();
   final Map<String, Object> defaults = new LinkedHashMap<>();
   final Map<String, String> labels = new LinkedHashMap<>();
-  Edition edition = Edition.NONE;
+
   String prefix = DEFAULT_PREFIX;
   String resource;
 
@@ -115,7 +115,8 @@ public final class Saga<I> {
       throw new IllegalArgumentException("the definition is no JSON object");
     }
     String path = "/v1/sagas/" + checkName(definition.text(Wire.SagaDefinition.NAME));
-    NodeRequest request = NodeRequest.of("PUT", path, definition.map());
+    NodeRequest request =
+        NodeRequest.of("PUT", path, definition.map()).headers(Registration.NODE_KEYS);
     Internals.get().decode(Internals.get().transport(client).sendOrFailFast(request), "PUT");
   }
 
@@ -169,11 +170,10 @@ public final class Saga<I> {
     return this;
   }
 
-  /** Chooses the defaults of an edition, which is 2027. A stored saga needs a new version. */
+  /** Accepts only 2027, and has no effect. */
   public Saga<I> edition(int year) {
-    checkNotServed();
-    edition = Edition.of(year);
-    return set(Wire.SagaDefinition.EDITION, (long) year);
+    Edition.check(year);
+    return this;
   }
 
   public Saga<I> description(String text) {

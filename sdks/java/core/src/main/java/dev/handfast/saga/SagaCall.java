@@ -23,14 +23,17 @@ import java.util.function.Function;
 import java.util.function.Supplier;
 
 /**
- * What each function of a saga gets. A value that does not fit its type refuses the step. A step
- * that pauses fails instead, if an earlier function has returned the value or accepted the input.
+ * What each function of a saga gets. A value that does not fit its type fails the attempt, so the
+ * run pauses. It refuses the step only under {@link dev.handfast.OnExhausted#ABORT}.
  */
 public final class SagaCall<I> {
+  private static final String BAD_INPUT = "bad_input";
+
   final Definition definition;
   private final Cancellation cancellation;
   private final SagaFunction<I, ?> function;
   private final ServiceCall call;
+  private final String key;
   private final JsonCodec codec;
   private final JsonObject body;
   private final I input;
@@ -47,19 +50,17 @@ public final class SagaCall<I> {
       Definition definition,
       SagaFunction<I, ?> function,
       ServiceCall call,
+      String key,
       Cancellation cancellation) {
     this.cancellation = cancellation;
     this.definition = definition;
     this.function = function;
     this.call = call;
+    this.key = key;
     this.codec = definition.codec();
     String text = new String(call.body(), UTF_8);
-    this.body = refusingMisfit("body", () -> Objects.requireNonNull(JsonObject.parse(text)));
-    Supplier<I> read = () -> readWholeInput(body.get("input"));
-    this.input =
-        definition.checksInput(function)
-            ? refusingMisfit("input", read)
-            : readAfterFunction("input", read);
+    this.body = read("body", () -> Objects.requireNonNull(JsonObject.parse(text)));
+    this.input = read("input", () -> readWholeInput(body.get("input")));
   }
 
   private I readWholeInput(Object tree) {
@@ -85,14 +86,22 @@ public final class SagaCall<I> {
 
   /**
    * The same in all attempts of a step and in its undo, and another for each run, step and item.
-   * Give it to a provider as an idempotency key or a reference. If the saga has an edition, it is
-   * the {@link #uuidKey}. Otherwise its length varies with the gid and the number of runs.
+   * Give it to a provider as an idempotency key or a reference. It is a UUID, except in a version
+   * that is stored without an edition.
    */
   public String key() {
-    return function.saga.edition.hasUuidKeys() ? uuidKey() : call.gid() + "/" + call.branch();
+    return key;
   }
 
-  /** The {@link #key} as a UUID of 36 characters, with or without an edition. */
+  boolean hasPlainKey() {
+    return key.equals(plainKeyOf(call));
+  }
+
+  static String plainKeyOf(ServiceCall call) {
+    return call.gid() + "/" + call.branch();
+  }
+
+  /** The {@link #key} as a UUID of 36 characters, in every version. */
   public String uuidKey() {
     return call.uuidKey();
   }
@@ -147,7 +156,7 @@ public final class SagaCall<I> {
     return body.get("output") == null ? null : Json.write(body.get("output")).getBytes(UTF_8);
   }
 
-  /** The output of a branch among the function's needs. If there is none, the step is refused. */
+  /** The output of a branch among the function's needs. If there is none, it does not fit. */
   public <O> O output(Output<O> branch) {
     return findOutput(branch).orElseThrow(() -> missing(branch));
   }
@@ -165,7 +174,7 @@ public final class SagaCall<I> {
   /** As {@link #outputs}, for a branch that may be skipped or refused. */
   public <O> Optional<List<O>> findOutputs(Output<O> branch) {
     return treeOf(branch, true)
-        .map(tree -> refusingMisfit(definition.nameOf(branch), () -> (List<?>) tree))
+        .map(tree -> read(definition.nameOf(branch), () -> (List<?>) tree))
         .map(trees -> trees.stream().map(tree -> readOutput(tree, branch)).toList());
   }
 
@@ -174,15 +183,15 @@ public final class SagaCall<I> {
     Object item = body.get("item");
     // The input does not have the codec's form.
     if (listExpression().strip().matches("(?s)input\\b.*")) {
-      return refusingMisfit("item", () -> readInput(item, type));
+      return read("item", () -> readInput(item, type));
     }
-    return refusingMisfit("item", () -> new CodecValues(codec).read(Json.write(item), type));
+    return read("item", () -> new CodecValues(codec).read(Json.write(item), type));
   }
 
   /** The place of the {@link #item}, from 0. */
   public int index() {
     listExpression();
-    return refusingMisfit("index", () -> ((Number) body.get("index")).intValue());
+    return read("index", () -> ((Number) body.get("index")).intValue());
   }
 
   /** The cause of the abort, in a function of {@link Saga#afterAbort}. */
@@ -231,33 +240,19 @@ public final class SagaCall<I> {
     }
     String name = definition.nameOf(branch);
     if (Outputs.isOmitted(tree)) {
-      throw badInput(name, Outputs.WHY_OMITTED);
+      throw misfit(BAD_INPUT, name + ": " + Outputs.WHY_OMITTED);
     }
     CodecValues values = new CodecValues(codec);
-    Function<Object, O> read = json -> values.read(Json.write(json), branch.type);
+    Function<Object, O> decode = json -> values.read(Json.write(json), branch.type);
     // A refused undo or delivery is stuck, so only a step refuses the default in an output.
-    boolean isStep = call.kind().equals("do") && !(function instanceof Delivery);
-    if (isStep && branch instanceof Output.OfBranch) {
-      return refusingMisfit(
-          name, () -> Defaults.readFixed(tree, read, values::treeOf, name, definition));
+    if (isStep() && branch instanceof Output.OfBranch) {
+      return read(name, () -> Defaults.readFixed(tree, decode, values::treeOf, name, definition));
     }
-    return readAfterFunction(name, () -> read.apply(tree));
+    return read(name, () -> decode.apply(tree));
   }
 
-  /** A step that pauses does not refuse, because a corrected program could finish the run. */
-  private <T> T readAfterFunction(String place, Supplier<T> read) {
-    if (!call.kind().equals("do") || !definition.pauses(function)) {
-      return refusingMisfit(place, read);
-    }
-    try {
-      return read.get();
-    } catch (RuntimeException e) {
-      String message =
-          "`%s` does not fit its type, although an earlier function has accepted or returned it:"
-              + " correct the type or its validator: %s";
-      // Without a cause, in which a validator's Refused would still count as a refusal.
-      throw new IllegalStateException(message.formatted(place, e.getMessage()));
-    }
+  private boolean isStep() {
+    return call.kind().equals("do") && !(function instanceof Delivery);
   }
 
   @SuppressWarnings("unchecked") // The wrapper of a primitive class is its type argument.
@@ -266,20 +261,37 @@ public final class SagaCall<I> {
     return (T) wrapper.cast(new InputMapping(codec).read(tree, new InputType(type)));
   }
 
-  private Refused missing(Output<?> branch) {
-    return badInput(definition.nameOf(branch), "it has no output");
+  private RuntimeException missing(Output<?> branch) {
+    return misfit(BAD_INPUT, definition.nameOf(branch) + ": it has no output");
   }
 
-  /** It is a refusal, because no retry would make the value fit. */
-  static <T> T refusingMisfit(String place, Supplier<T> read) {
+  /** Reads a value, and throws a {@link #misfit} if that fails. */
+  <T> T read(String place, Supplier<T> value) {
     try {
-      return read.get();
+      return value.get();
+    } catch (Defaults.GeneratedException e) {
+      // Only the sender could have given the value, so no corrected program would finish the run.
+      throw refusal(BAD_INPUT, place + ": " + e.getMessage());
     } catch (RuntimeException e) {
-      throw badInput(place, e.getMessage());
+      // Without a cause, in which a validator's Refused would still count as a refusal.
+      throw misfit(BAD_INPUT, place + ": " + e.getMessage());
     }
   }
 
-  private static Refused badInput(String place, String why) {
-    return new Refused(Map.of("code", "bad_input", "detail", place + ": " + why));
+  /**
+   * A step fails, because a corrected program could finish its run. An undo or a delivery refuses,
+   * which undoes nothing, and shows it to an operator at once.
+   */
+  RuntimeException misfit(String code, String detail) {
+    if (!isStep() || definition.aborts(function)) {
+      return refusal(code, detail);
+    }
+    return new IllegalStateException(
+        "a value does not fit its type: correct the type or its validator, or cancel the run: "
+            + detail);
+  }
+
+  private static Refused refusal(String code, String detail) {
+    return new Refused(Map.of("code", code, "detail", detail));
   }
 }

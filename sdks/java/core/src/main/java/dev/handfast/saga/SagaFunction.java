@@ -14,7 +14,6 @@ import dev.handfast.internal.barrier.Settled;
 import dev.handfast.internal.barrier.Settled.Verdict;
 import dev.handfast.service.Database;
 import dev.handfast.service.Handler;
-import dev.handfast.service.Refused;
 import dev.handfast.service.ServiceCall;
 import java.sql.Connection;
 import java.time.Duration;
@@ -82,7 +81,8 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
       throws Exception;
 
   /** Runs a call, on the route or in a worker, and throws if the function fails. */
-  final Handler.Response respond(Definition definition, ServiceCall call, Cancellation cancellation)
+  final Handler.Response respond(
+      Definition definition, ServiceCall call, String key, Cancellation cancellation)
       throws Exception {
     var barrier =
         new Barrier(database == null ? null : database.dataSource(), definition.codec(), isolation);
@@ -90,7 +90,7 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
     String outcome = "failed";
     try {
       Settled result =
-          answer(call, barrier, () -> new SagaCall<>(definition, this, call, cancellation));
+          answer(call, barrier, () -> new SagaCall<>(definition, this, call, key, cancellation));
       Handler.Response response = result.toResponse();
       outcome =
           response.status() == 200
@@ -193,9 +193,13 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
     return new Settled(Verdict.DONE, "null".getBytes(UTF_8));
   }
 
-  final Settled done(O output, Definition definition) {
+  final Settled done(O output, SagaCall<I> call) {
+    Definition definition = call.definition;
     if (type == Void.class) {
-      return new Settled(Verdict.DONE, definition.outputForNothing(this).getBytes(UTF_8));
+      // The conditions of a version with plain keys may rely on the placeholder.
+      return call.hasPlainKey()
+          ? new Settled(Verdict.DONE, definition.placeholderOf(this).getBytes(UTF_8))
+          : doneWithoutOutput();
     }
     ReturnedWork.check(output, name);
     EncodedOutput encoded = EncodedOutput.of(output, this, definition);
@@ -208,24 +212,28 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
       definition.warnOnce(name, message);
       if (!encoded.isReadable() && this instanceof TransactionStep && hasUndo()) {
         // The step can still roll back, and after its commit its undo could never run.
-        throw new Refused(Map.of("code", "bad_output", "detail", message));
+        throw call.misfit("bad_output", message);
       }
     }
     return new Settled(Verdict.DONE, encoded.json().getBytes(UTF_8));
   }
 
   /** Reads the step's own output for its undo. */
-  final O outputIn(byte[] begunAnswer, JsonCodec codec) {
+  final O outputIn(byte[] begunAnswer, SagaCall<I> call) {
     if (begunAnswer == null || type == Void.class) {
       return null;
     }
     String json = new String(begunAnswer, UTF_8);
-    return SagaCall.refusingMisfit(
+    return call.read(
         name,
         () -> {
           Object tree = Json.parse(json);
-          boolean isMark = Outputs.isNothing(tree) || Outputs.isOmitted(tree);
-          return isMark ? null : new CodecValues(codec).read(json, type);
+          if (Outputs.isOmitted(tree)) {
+            // The undo would take null to mean that the step may have had no effect.
+            throw new IllegalArgumentException(Outputs.WHY_OMITTED);
+          }
+          var values = new CodecValues(call.definition.codec());
+          return Outputs.isNothing(tree) ? null : values.read(json, type);
         });
   }
 }

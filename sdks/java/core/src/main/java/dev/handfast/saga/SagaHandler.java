@@ -32,7 +32,7 @@ public final class SagaHandler implements Handler {
   private final Map<String, Definition> definitions;
 
   private final Handler checked;
-  private final EditionNotice editionNotice = new EditionNotice();
+
   private volatile CompletableFuture<List<UnservedRuns>> registration = new CompletableFuture<>();
 
   private SagaHandler(Service service, Collection<? extends Saga<?>> sagas) {
@@ -65,8 +65,8 @@ public final class SagaHandler implements Handler {
    * missing or have other limits, which needs the role {@code operate}. Nothing is stored unless
    * all checks pass.
    *
-   * <p>If the node is down and the client has {@code startWithoutNode}, it returns an empty list,
-   * and goes on in the background. A refusal then is logged, and fails {@link #registered}.
+   * <p>If the node is down, and {@code startWithoutNode} is not off, it returns an empty list, and
+   * goes on in the background. A refusal then is logged, and fails {@link #registered}.
    *
    * @return the open runs of later versions, which other instances must serve. They are also logged
    * @throws MissingHandlersException if open runs need an earlier version, or another saga
@@ -75,7 +75,7 @@ public final class SagaHandler implements Handler {
    *     with another definition
    */
   public List<UnservedRuns> register(Handfast client) {
-    editionNotice.log(client, definitions.values());
+
     definitions.values().forEach(it -> it.timings = Internals.get().timings(client));
     CompletableFuture<List<UnservedRuns>> result = nextRegistration();
     Registration requests = new Registration(client, definitions);
@@ -161,6 +161,12 @@ public final class SagaHandler implements Handler {
       return Responses.problem(
           425, NOT_STARTED, "missing_handler", title.formatted(call.kind(), path.group(3), label));
     }
-    return function.respond(definition, call, new Cancellation());
+    return function.respond(definition, call, keyOf(call), new Cancellation());
+  }
+
+  /** The stored version decides the kind of key, and the node's header shows that kind. */
+  private static String keyOf(ServiceCall call) {
+    boolean isPlain = call.key().startsWith(call.branch() + "/");
+    return isPlain ? SagaCall.plainKeyOf(call) : call.uuidKey();
   }
 }

@@ -123,7 +123,7 @@ public final class TransactionStep<I, O> extends SagaFunction<I, O> {
         (connection, begunAnswer) -> {
           SagaCall<I> decoded = arguments.get();
           if (call.kind().equals("undo")) {
-            O output = outputIn(begunAnswer, barrier.codec());
+            O output = outputIn(begunAnswer, decoded);
             return decoded.invoke(
                 "undo",
                 connection,
@@ -133,7 +133,7 @@ public final class TransactionStep<I, O> extends SagaFunction<I, O> {
                 });
           }
           O output = decoded.invoke("do", connection, () -> action.run(connection, decoded));
-          return () -> done(output, decoded.definition);
+          return () -> done(output, decoded);
         });
   }
 }

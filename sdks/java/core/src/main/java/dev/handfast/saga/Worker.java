@@ -38,11 +38,11 @@ public final class Worker implements AutoCloseable {
 
   private final Handfast client;
   private final Map<String, Definition> definitions;
-  private final EditionNotice editionNotice = new EditionNotice();
+
   private int concurrency = DEFAULT_CONCURRENCY;
   private Duration grace;
   private Duration removeRowsAfter;
-  private boolean isRemovalExplicit;
+
   private InetSocketAddress healthAddress;
   // Null before a start, and after `close`.
   private WorkerLifetime lifetime;
@@ -62,7 +62,6 @@ public final class Worker implements AutoCloseable {
     this.client = Objects.requireNonNull(client, "client");
     this.definitions = Definition.serveAll(sagas, client.codec());
     definitions.values().forEach(it -> it.timings = Internals.get().timings(client));
-    this.removeRowsAfter = Internals.get().edition(client).removeBarrierRowsAfter();
   }
 
   /** Checks the declarations, which cannot change afterwards. It does not contact the node. */
@@ -96,8 +95,7 @@ public final class Worker implements AutoCloseable {
 
   /**
    * Sets how long after a run's end the barrier keeps its steps' rows, which hold their outputs. It
-   * must be at most half of the node's {@code retention_ms}. The default is 3 days if the client
-   * has an edition. Without one, they stay.
+   * must be at most half of the node's {@code retention_ms}. By default, they stay.
    */
   public synchronized Worker removeBarrierRowsAfter(Duration time) {
     checkNotStarted();
@@ -105,11 +103,11 @@ public final class Worker implements AutoCloseable {
       throw new IllegalArgumentException("the time to keep the barrier's rows cannot be negative");
     }
     removeRowsAfter = time;
-    isRemovalExplicit = true;
+
     return this;
   }
 
-  /** Keeps the barrier's rows, also if the client has an edition. */
+  /** Keeps the barrier's rows, which is the default. */
   public synchronized Worker keepBarrierRows() {
     checkNotStarted();
     removeRowsAfter = null;
@@ -150,7 +148,7 @@ public final class Worker implements AutoCloseable {
    * Creates the barrier's table where a function needs it, stores the missing definitions, which
    * needs the role {@code operate}, and takes calls in the background until {@link #close}.
    *
-   * <p>If the node is down and the client has {@code startWithoutNode}, it returns, and connects in
+   * <p>If the node is down, and {@code startWithoutNode} is not off, it returns, and connects in
    * the background. A refusal then fails {@link #ended}.
    *
    * @throws dev.handfast.HandfastException if the node is out of reach, or refuses the worker or a
@@ -178,7 +176,7 @@ public final class Worker implements AutoCloseable {
   }
 
   private void begin(WorkerLifetime fresh, Runnable connectAndStart) {
-    editionNotice.log(client, definitions.values());
+
     try {
       if (healthAddress != null) {
         fresh.serveProbes(healthAddress);
@@ -186,8 +184,7 @@ public final class Worker implements AutoCloseable {
       installBarriers();
       connectAndStart.run();
       if (removeRowsAfter != null) {
-        new OldRows(client, definitions.values(), removeRowsAfter, isRemovalExplicit)
-            .removeUntil(fresh.ended);
+        new OldRows(client, definitions.values(), removeRowsAfter).removeUntil(fresh.ended);
       }
     } catch (RuntimeException | Error e) {
       fresh.end(e);

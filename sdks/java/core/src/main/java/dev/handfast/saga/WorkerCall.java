@@ -129,7 +129,12 @@ final class WorkerCall {
       if (function == null || (isUndo() && !function.hasUndo())) {
         throw new IllegalStateException("this worker lacks the function");
       }
-      return function.respond(definition, call, cancellation);
+      String key = fields.text(Wire.WorkerCall.KEY);
+      if (key.isEmpty()) {
+        throw new IllegalStateException(
+            "the call has no `key`, because the node is too old for this SDK: upgrade the node");
+      }
+      return function.respond(definition, call, key, cancellation);
     } catch (Throwable e) {
       failure = e;
       return Responses.failed(500, "handler_failed", "The function has failed.");

@@ -4,12 +4,11 @@ import java.time.Duration;
 import java.util.Objects;
 
 /**
- * Asks the node to call a saga's function or a handler again after a time, from 100 ms to 5
- * minutes. The work's changes are rolled back. That uses none of a step's attempts, but the wait
+ * Asks the node to call a saga's function or a handler again after a time, up to the run's
+ * deadline. The work's changes are rolled back. That uses none of a step's attempts, but the wait
  * counts against its {@link dev.handfast.Retry#within}.
  *
- * <p>It also counts as the cause of another exception. An older node takes it for an ordinary
- * failure of a function in a worker.
+ * <p>It also counts as the cause of another exception.
  */
 public final class RetryLater extends RuntimeException {
   private static final long serialVersionUID = 1;

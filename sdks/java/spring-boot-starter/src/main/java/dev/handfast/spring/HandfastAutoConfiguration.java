@@ -1,12 +1,10 @@
 package dev.handfast.spring;
 
+import dev.handfast.BlockRunner;
 import dev.handfast.Handfast;
 import dev.handfast.JsonCodec;
 import dev.handfast.event.EventConsumer;
 import dev.handfast.event.EventStore;
-import dev.handfast.idempotency.IdempotencyFilter;
-import dev.handfast.idempotency.KeyRule;
-import dev.handfast.idempotency.UserResolver;
 import dev.handfast.internal.Internals;
 import dev.handfast.lock.Locks;
 import dev.handfast.saga.Saga;
@@ -14,9 +12,6 @@ import dev.handfast.saga.SagaHandler;
 import dev.handfast.saga.Worker;
 import dev.handfast.service.CallHook;
 import dev.handfast.service.Service;
-import jakarta.servlet.DispatcherType;
-import jakarta.servlet.Filter;
-import jakarta.servlet.http.HttpServletRequest;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
@@ -76,6 +71,7 @@ import org.springframework.web.servlet.handler.MappedInterceptor;
 @EnableConfigurationProperties(HandfastProperties.class)
 @Import({
   CodecConfiguration.class,
+  IdempotencyConfiguration.class,
   OutboxConfiguration.class,
   LivenessReporter.class,
   EarlyTestProperties.class
@@ -187,31 +183,20 @@ public final class HandfastAutoConfiguration {
   static Handfast handfast(
       Handfast.Builder builder,
       HandfastProperties properties,
-      Environment environment,
-      ObjectProvider<HandfastTransactionManager> managers) {
-    if (properties.edition() != null) {
-      builder.edition(properties.edition());
-    }
-    // The application's own builder may have turned these on.
-    if (properties.startWithoutNode()) {
-      builder.startWithoutNode(true);
-    } else if (Binder.get(environment)
-        .bind("handfast.start-without-node", Boolean.class)
-        .isBound()) {
-      Internals.get().preferStartWithNode(builder);
+      ObjectProvider<HandfastTransactionManager> managers,
+      ObjectProvider<PlainPools> pools) {
+    // The application's own builder may have set these.
+    if (properties.startWithoutNode() != null) {
+      builder.startWithoutNode(properties.startWithoutNode());
     }
     if (properties.failFast()) {
       builder.failFast(true);
     }
     HandfastTransactionManager manager = managers.getIfAvailable();
-    if (manager == null) {
-      Handfast client = builder.build();
-      Internals.get()
-          .warnOfStarts(client, SpringTransactions::isInWritingTransaction, "withCommit");
-      return client;
-    }
-    Handfast client = builder.blockRunner(manager::runBlock).build();
-    Internals.get().warnOfStarts(client, manager::isInWritingMethod, "transactions.current()");
+    BlockRunner runner = manager == null ? pools.getObject()::runBlock : manager::runBlock;
+    Handfast client = builder.blockRunner(runner).build();
+    Internals.get()
+        .setFramework(client, manager == null ? new SpringsManagers() : new OwnManager(manager));
     return client;
   }
 
@@ -432,49 +417,6 @@ public final class HandfastAutoConfiguration {
       registration.setUrlPatterns(properties.join().optionalPaths());
       registration.setEnabled(!properties.join().optionalPaths().isEmpty());
       return registration;
-    }
-
-    @Bean
-    @ConditionalOnProperty("handfast.idempotency.service")
-    static FilterRegistrationBean<Filter> handfastIdempotencyFilter(
-        BeanFactory beans,
-        HandfastProperties properties,
-        ObjectProvider<KeyRule> rules,
-        ObjectProvider<UserResolver> users) {
-      String service = properties.idempotency().service();
-      var byRules =
-          new IdempotencyFilter(
-              beans.getBean(Handfast.class), service, rules.orderedStream().toList());
-      UserResolver user = users.getIfAvailable();
-      Filter keys = user == null ? byRules : byRules.user(user);
-      // The node's own calls have keys too, and its retry after a 500 must run again.
-      Filter filter =
-          (request, response, chain) -> {
-            if (HandlerRoutes.serves((HttpServletRequest) request)) {
-              chain.doFilter(request, response);
-            } else {
-              keys.doFilter(request, response, chain);
-            }
-          };
-      var registration = new FilterRegistrationBean<>(filter);
-      registration.setName("handfastIdempotencyFilter");
-      registration.setDispatcherTypes(DispatcherType.REQUEST, DispatcherType.ASYNC);
-      // After Spring Security, and before the filter that joins a caller's transaction.
-      registration.setOrder(0);
-      return registration;
-    }
-
-    /** A rule without a filter would silently let each retry run again. */
-    @Bean
-    @ConditionalOnBean(KeyRule.class)
-    static SmartInitializingSingleton handfastKeyRuleCheck(BeanFactory beans) {
-      return () -> {
-        if (!beans.containsBean("handfastIdempotencyFilter")) {
-          throw new IllegalStateException(
-              "A KeyRule bean needs the filter: set `handfast.idempotency.service` to the name of"
-                  + " this service");
-        }
-      };
     }
 
     @Bean

@@ -32,14 +32,13 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param rootPath the start of the path that a proxy removes from the node's calls to this service
  * @param worker the worker for the sagas without a resource
  * @param tenantVariables the session variables by which a DelegatingDataSource chooses a tenant;
- *     without this property, their names decide
+ *     without this property, all do
  * @param idempotency the filter for the header Idempotency-Key
  * @param transactionManager whether the starter replaces Spring's transaction manager and wraps the
  *     DataSource beans; an application that uses only the outbox table turns this off
  * @param startWithoutNode whether the application starts while the node is down; true by default
- *     with an edition
  * @param failFast whether calls fail at once while the node is known to be down
- * @param edition the edition whose defaults the client has, which is 2027; each saga names its own
+ * @param edition accepts only 2027, and has no effect
  */
 @NullMarked
 @ConfigurationProperties(prefix = "handfast", ignoreUnknownFields = false)
@@ -60,7 +59,7 @@ public record HandfastProperties(
     @Nullable List<String> tenantVariables,
     @DefaultValue Idempotency idempotency,
     @DefaultValue("true") boolean transactionManager,
-    @DefaultValue("false") boolean startWithoutNode,
+    @Nullable Boolean startWithoutNode,
     @DefaultValue("false") boolean failFast,
     @Nullable Integer edition) {
 
@@ -73,7 +72,9 @@ public record HandfastProperties(
     requireResolved("token-file", tokenFile);
     requireResolved("signing-secret", signingSecret);
     requireResolved("old-signing-secret", oldSigningSecret);
-    Edition.of(edition);
+    if (edition != null) {
+      Edition.check(edition);
+    }
   }
 
   /** Leaves {@code edition} unset. */
@@ -187,7 +188,7 @@ public record HandfastProperties(
         rootPath,
         worker,
         tenantVariables,
-        new Idempotency(null));
+        new Idempotency(null, List.of()));
   }
 
   /** Also leaves {@code tenantVariables} unset. */
@@ -314,9 +315,9 @@ public record HandfastProperties(
    * @param concurrency how many functions run at once
    * @param grace how long a shutdown waits before it interrupts the functions; no limit by default
    * @param healthAddress the HOST:PORT at which it serves /livez and /readyz; none by default
-   * @param removeBarrierRowsAfter how long after a run's end the barrier keeps its steps' rows; 3
-   *     days by default with an edition, and otherwise for ever
-   * @param keepBarrierRows whether those rows stay, whatever the edition or that time say
+   * @param removeBarrierRowsAfter how long after a run's end the barrier keeps its steps' rows; for
+   *     ever by default
+   * @param keepBarrierRows whether those rows stay, whatever that time says
    */
   public record Worker(
       @DefaultValue("true") boolean enabled,
@@ -358,8 +359,10 @@ public record HandfastProperties(
    * The filter for the header Idempotency-Key.
    *
    * @param service turns the filter on, and separates its keys from those of other services
+   * @param caller the headers that identify the caller of a request whose rule names none, or
+   *     {@code nobody} for one shared set of keys
    */
-  public record Idempotency(@Nullable String service) {}
+  public record Idempotency(@Nullable String service, @DefaultValue List<String> caller) {}
 
   /** Spring's binder keeps the text of a placeholder that it cannot resolve. */
   private static void requireResolved(String property, @Nullable String value) {

@@ -1,6 +1,5 @@
 package dev.handfast.spring;
 
-import dev.handfast.internal.Edition;
 import dev.handfast.internal.jdbc.Guard;
 import dev.handfast.service.LocalScope;
 import java.sql.Connection;
@@ -44,8 +43,7 @@ final class ManagedDataSource extends DelegatingDataSource
     this.beanName = beanName;
     this.resource = properties.resources().get(beanName);
     this.isLocalFirst = properties.localFirst().contains(beanName);
-    this.tenantVariables =
-        new TenantVariables(properties.tenantVariables(), Edition.of(properties.edition()));
+    this.tenantVariables = new TenantVariables(properties.tenantVariables());
     this.router = Router.behind(manager, this);
     this.dynamicRouter =
         HAS_DYNAMIC_DATASOURCE && router == null ? DynamicRouter.behind(this) : null;

@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.TreeMap;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
@@ -48,6 +49,12 @@ final class OutboxConfiguration {
   @Conditional(OwnManagerIsOff.class)
   static TransactionExecutionListener handfastCommitMarker() {
     return new CommitMarker();
+  }
+
+  @Bean
+  @Conditional(OwnManagerIsOff.class)
+  static PlainPools handfastPlainPools(ListableBeanFactory beans) {
+    return new PlainPools(beans);
   }
 
   /** Does the part of DataSourcePostProcessor that needs no manager. */

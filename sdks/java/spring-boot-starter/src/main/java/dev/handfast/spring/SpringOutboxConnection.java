@@ -71,8 +71,7 @@ record SpringOutboxConnection(Supplier<DataSource> source) implements OutboxConn
     if (!SpringTransactions.isInOpenTransaction()) {
       throw new IllegalTransactionStateException(
           "WithCommit needs a transaction, and this thread has no open one: call it in a "
-              + "@Transactional method, before the commit; in a step or an event handler, with "
-              + "`handfast.transaction-manager=false`, use hf.withCommit(connection)");
+              + "@Transactional method, before the commit");
     } else if (TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
       throw new IllegalTransactionStateException(
           "WithCommit inserts a row, and the transaction is read-only: remove `readOnly`");

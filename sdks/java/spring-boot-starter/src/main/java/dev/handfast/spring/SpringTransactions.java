@@ -29,9 +29,4 @@ public final class SpringTransactions {
         && TransactionSynchronizationManager.isSynchronizationActive()
         && !CommitMarker.isSet();
   }
-
-  static boolean isInWritingTransaction() {
-    return isInOpenTransaction()
-        && !TransactionSynchronizationManager.isCurrentTransactionReadOnly();
-  }
 }

@@ -1,7 +1,5 @@
 package dev.handfast.spring;
 
-import dev.handfast.internal.Edition;
-import dev.handfast.internal.frozen.TenantNames;
 import java.util.Collection;
 import java.util.List;
 import java.util.Locale;
@@ -22,11 +20,9 @@ final class TenantVariables {
   /** It is null if the application has not set the property. */
   private final List<String> declared;
 
-  private final boolean guessesByName;
   private final Set<Class<?>> warnedWrappers = ConcurrentHashMap.newKeySet();
 
-  TenantVariables(List<String> names, Edition edition) {
-    guessesByName = edition.guessesTenantVariables();
+  TenantVariables(List<String> names) {
     declared = names == null ? null : names.stream().map(TenantVariables::plainName).toList();
   }
 
@@ -41,7 +37,7 @@ final class TenantVariables {
     if (declared != null) {
       return declared.contains(plainName(name));
     }
-    return guessesByName ? TenantNames.suggestsTenant(name) : !name.isEmpty();
+    return !name.isEmpty();
   }
 
   /** Warns if the property is missing, or may be misspelled since it has none of the variables. */

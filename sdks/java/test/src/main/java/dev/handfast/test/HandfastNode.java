@@ -61,7 +61,7 @@ public final class HandfastNode
   private final Map<String, String> env;
   private final String token;
   private final String binary;
-  private final Integer edition;
+
   private final Deque<String> log = new ArrayDeque<>();
 
   private final List<Worker> workers = new ArrayList<>();
@@ -81,7 +81,6 @@ public final class HandfastNode
     env = Map.copyOf(builder.env);
     token = builder.token;
     binary = builder.binary;
-    edition = builder.edition;
   }
 
   /** Begins the settings of a node. */
@@ -109,8 +108,7 @@ public final class HandfastNode
   }
 
   private Handfast newClient() {
-    Handfast.Builder builder = Handfast.builder(url).token(token);
-    return (edition == null ? builder : builder.edition(edition)).build();
+    return Handfast.builder(url).token(token).build();
   }
 
   /** The address, which stays the same after a restart. The first call starts the node. */
@@ -328,8 +326,6 @@ public final class HandfastNode
     private String token = "";
     private String binary = System.getenv().getOrDefault("HANDFAST_BINARY", "handfast");
 
-    private Integer edition;
-
     private Builder() {}
 
     /** Adds a resource, with an address such as {@code service+http://127.0.0.1:8001}. */
@@ -355,11 +351,9 @@ public final class HandfastNode
       return this;
     }
 
-    /** The edition of the node's {@link HandfastNode#client}, and so of its workers. */
+    /** Accepts only 2027, and has no effect. */
     public Builder edition(int year) {
-      // An unknown year throws here, before a node runs.
-      Edition.of(year);
-      this.edition = year;
+      Edition.check(year);
       return this;
     }
 

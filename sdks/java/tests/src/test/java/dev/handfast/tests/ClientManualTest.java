@@ -61,7 +61,7 @@ class ClientManualTest {
     DataSource ledger = POSTGRES.pool();
     POSTGRES.execute(insert("alice"));
 
-    Handfast hf = Handfast.builder(url).edition(2027).token(System.getenv("TOKEN")).build();
+    Handfast hf = Handfast.builder(url).token(System.getenv("TOKEN")).build();
     Block pay =
         tx -> {
           Connection db = tx.join("ledger", ledger); // any DataSource

@@ -17,7 +17,7 @@ import tools.jackson.databind.json.JsonMapper
 data class Order(val card: String, val price: BigDecimal, val coupon: String?, val count: Int = 1)
 
 class KotlinTest {
-  @JvmField @RegisterExtension val node: HandfastNode = HandfastNode.builder().edition(2027).build()
+  @JvmField @RegisterExtension val node: HandfastNode = HandfastNode.builder().build()
 
   private object provider {
     fun charge(order: Order, key: String): Order = order.also { assertEquals(36, key.length) }
@@ -27,7 +27,7 @@ class KotlinTest {
 
   @Test
   fun aDataClassIsInputAndOutput() {
-    val saga = Saga.of("order", 1, Order::class.java).edition(2027)
+    val saga = Saga.of("order", 1, Order::class.java)
     val charge =
         saga
             .external("charge", Order::class.java) { provider.charge(it.input(), it.key()) }

@@ -2,8 +2,10 @@ package dev.handfast.conformance;
 
 import dev.handfast.Branch;
 import dev.handfast.Call;
+import dev.handfast.Handfast;
 import dev.handfast.JoinCall;
 import dev.handfast.Message;
+import dev.handfast.SagaRun;
 import dev.handfast.Template;
 import dev.handfast.Transaction;
 import dev.handfast.internal.Json;
@@ -28,17 +30,24 @@ final class Actions {
   /** By their resources. That of an outbox has the empty name. */
   final Map<String, Connection> sessions = new HashMap<>();
 
+  private final Handfast client;
   private final Transaction tx;
   private final Branches reader;
   private final List<String> raised = new ArrayList<>();
   private final List<Integer> statuses = new ArrayList<>();
   private final List<Object> responses = new ArrayList<>();
 
-  Actions(Transaction tx) {
-    this(tx, new Branches(true));
+  /** For a block that has not run. */
+  Actions() {
+    this(null, null);
   }
 
-  Actions(Transaction tx, Branches reader) {
+  Actions(Handfast client, Transaction tx) {
+    this(client, tx, new Branches(true));
+  }
+
+  Actions(Handfast client, Transaction tx, Branches reader) {
+    this.client = client;
     this.reader = reader;
     this.tx = tx;
   }
@@ -80,6 +89,7 @@ final class Actions {
       case "call" -> call(action);
       case "deliver" -> deliver(action);
       case "step" -> step(action);
+      case "start_saga" -> startSaga(action);
       default -> {
         Savepoint savepoint = connection.setSavepoint();
         run(action.objects("actions"));
@@ -91,6 +101,15 @@ final class Actions {
         }
         connection.releaseSavepoint(savepoint);
       }
+    }
+  }
+
+  private void startSaga(JsonObject action) {
+    SagaRun run = SagaRun.of(action.text("saga")).gid(action.text("gid"));
+    if (action.flag("outside")) {
+      client.outsideTransaction(() -> client.startSaga(run));
+    } else {
+      client.startSaga(run);
     }
   }
 

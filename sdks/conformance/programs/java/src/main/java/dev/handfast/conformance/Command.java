@@ -13,7 +13,6 @@ import javax.sql.DataSource;
 
 /** One line of the input. */
 record Command(JsonObject fields) {
-  private static final String EDITION = System.getenv("HANDFAST_TEST_EDITION");
   private static final List<String> CLIENT_OPTIONS =
       List.of(
           "token", "token_file", "timeout_ms", "traceparent", "start_without_node", "fail_fast");
@@ -32,9 +31,6 @@ record Command(JsonObject fields) {
     if (fields.get("token_file") instanceof String file) {
       builder.tokenFile(Path.of(file));
     }
-    if (EDITION != null) {
-      builder.edition(Integer.parseInt(EDITION));
-    }
     if (fields.get("start_without_node") instanceof Boolean isOn) {
       builder.startWithoutNode(isOn);
     }
@@ -50,8 +46,7 @@ record Command(JsonObject fields) {
 
   Branches reader() {
     // Java's strings are always literal, so the program stands in for the other SDKs' option.
-    boolean isLiteral = fields.get("literal") instanceof Boolean isOn ? isOn : EDITION != null;
-    return new Branches(isLiteral);
+    return new Branches(!Boolean.FALSE.equals(fields.get("literal")));
   }
 
   Branch[] branches() {

@@ -178,7 +178,7 @@ final class HookedSaga {
       Order order = call.input();
       Map<String, Object> given = new HashMap<>(Map.of("call", kind, "outputs", needed));
       given.putAll(Map.of("version", saga.version(), "step", fields.text("name")));
-      given.putAll(Map.of("gid", call.gid(), "key", call.key(), "uuid_key", call.uuidKey()));
+      given.putAll(Map.of("gid", call.gid(), "key", call.key()));
       given.put(
           "input",
           Map.of(
@@ -216,6 +216,8 @@ final class HookedSaga {
         throw new OwnError();
       } else if (told.flag("later")) {
         return new CompletableFuture<>();
+      } else if (told.flag("bad_output")) {
+        return Double.NaN;
       }
       return told.get("output");
     }

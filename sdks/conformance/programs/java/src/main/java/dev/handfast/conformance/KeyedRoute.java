@@ -6,6 +6,7 @@ import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpHandler;
 import dev.handfast.Handfast;
 import dev.handfast.idempotency.IdempotencyFilter;
+import dev.handfast.idempotency.KeyRule;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import jakarta.servlet.ServletException;
@@ -21,6 +22,7 @@ import java.sql.SQLException;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
+import java.util.function.BiConsumer;
 import javax.sql.DataSource;
 import org.apache.catalina.Context;
 import org.apache.catalina.LifecycleException;
@@ -31,13 +33,44 @@ import org.apache.catalina.startup.Tomcat;
  * starts with the first such request, since most programs get none.
  */
 final class KeyedRoute implements HttpHandler {
-  private final Handfast client;
+  // The JDK's client and server write these themselves.
+  private static final String OF_CONNECTION =
+      "(?i)connection|content-length|date|expect|host|keep-alive|transfer-encoding|upgrade";
+
+  private final IdempotencyFilter filter;
   private final DataSource pool;
   private URI address;
 
-  KeyedRoute(Handfast client, DataSource pool) {
-    this.client = client;
+  /** Takes the command's {@code keys}, or null. */
+  KeyedRoute(Handfast client, DataSource pool, JsonObject keys) {
     this.pool = pool;
+    filter =
+        filterOf(client, keys == null ? new JsonObject(Map.of("caller", List.of("nobody"))) : keys);
+    // Tomcat would do this only with the first request.
+    filter.init(null);
+  }
+
+  private static IdempotencyFilter filterOf(Handfast client, JsonObject keys) {
+    List<KeyRule> rules =
+        keys.text("if_unknown").equals("run")
+            ? List.of(KeyRule.of("POST /keyed").runIfUnknown())
+            : List.of();
+    var filter = new IdempotencyFilter(client, "conformance", rules);
+    if (keys.get("caller") != null) {
+      filter = filter.caller(keys.texts("caller").toArray(String[]::new));
+    }
+    return keys.get("user") instanceof String header
+        ? filter.user(request -> request.getHeader(header))
+        : filter;
+  }
+
+  private static void copyHeaders(Map<String, List<String>> all, BiConsumer<String, String> add) {
+    all.forEach(
+        (name, values) -> {
+          if (!name.matches(OF_CONNECTION)) {
+            values.forEach(value -> add.accept(name, value));
+          }
+        });
   }
 
   @Override
@@ -45,11 +78,9 @@ final class KeyedRoute implements HttpHandler {
     byte[] body = exchange.getRequestBody().readAllBytes();
     HttpRequest.Builder request =
         HttpRequest.newBuilder(address()).POST(HttpRequest.BodyPublishers.ofByteArray(body));
-    for (String name : List.of("Idempotency-Key", "Content-Type")) {
-      List<String> values = exchange.getRequestHeaders().getOrDefault(name, List.of());
-      values.forEach(value -> request.header(name, value));
-    }
+    copyHeaders(exchange.getRequestHeaders(), request::header);
     HttpResponse<String> response = Server.send(request.build());
+    copyHeaders(response.headers().map(), exchange.getResponseHeaders()::add);
     Server.respond(exchange, response.statusCode(), response.body());
   }
 
@@ -64,9 +95,7 @@ final class KeyedRoute implements HttpHandler {
       context.addServletContainerInitializer(
           (classes, servlets) -> {
             servlets.addServlet("keyed", new Keyed(pool)).addMapping("/keyed");
-            servlets
-                .addFilter("keys", new IdempotencyFilter(client, "conformance", List.of()))
-                .addMappingForUrlPatterns(null, false, "/*");
+            servlets.addFilter("keys", filter).addMappingForUrlPatterns(null, false, "/*");
           },
           null);
       try {

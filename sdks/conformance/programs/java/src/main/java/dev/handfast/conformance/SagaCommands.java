@@ -63,10 +63,10 @@ final class SagaCommands {
             .request()
             .deadline(command.duration("deadline_ms"))
             .branches(Branch.delivery("tell", fields.text("resource")).message(message));
-    AtomicReference<Actions> actions = new AtomicReference<>(new Actions(null));
+    AtomicReference<Actions> actions = new AtomicReference<>(new Actions());
     Outbox.Work work =
         (connection, tx) -> {
-          actions.set(new Actions(tx));
+          actions.set(new Actions(command.client(), tx));
           actions.get().sessions.put("", connection);
           Pools.execute(connection, fields.texts("sql"));
           actions.get().run(fields.objects("actions"));

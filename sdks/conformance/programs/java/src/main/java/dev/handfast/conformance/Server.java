@@ -32,10 +32,11 @@ final class Server {
   private Server() {}
 
   static Object serve(Command command) throws Exception {
-    HttpServer server = create();
     Handfast client = command.client();
+    var keyed = new KeyedRoute(client, command.pool(), command.fields().object("keys"));
+    HttpServer server = create();
     server.createContext("/joined", exchange -> joined(client, exchange));
-    server.createContext("/keyed", new KeyedRoute(client, command.pool()));
+    server.createContext("/keyed", keyed);
     StepRoutes.add(server, command);
     return start(server);
   }
@@ -85,7 +86,7 @@ final class Server {
             header.apply("traceparent"),
             header.apply("tracestate"))) {
       try {
-        Actions actions = new Actions(tx);
+        Actions actions = new Actions(client, tx);
         Map<String, Object> result = work(actions, body);
         streamed = () -> actions.run(body.objects("streamed"));
         result.put("traceparent", header.apply("traceparent"));

@@ -13,7 +13,7 @@ import java.util.Map;
 final class SessionCommand {
   private final Command command;
   private final JsonObject fields;
-  private Actions actions = new Actions(null);
+  private Actions actions = new Actions();
   private int runs;
 
   SessionCommand(Command command) {
@@ -51,7 +51,7 @@ final class SessionCommand {
   }
 
   private void block(Transaction tx) throws SQLException {
-    actions = new Actions(tx, command.reader());
+    actions = new Actions(command.client(), tx, command.reader());
     runs++;
     command.stop("opened");
     actions.join(fields, command::stop);

@@ -46,7 +46,7 @@ final class StepRoutes {
 
   private static Object work(Connection connection, ServiceCall call) throws SQLException {
     JsonObject body = JsonObject.parse(new String(call.body(), UTF_8));
-    Pools.execute(connection, body.texts("sql"));
+    Pools.execute(connection, body.texts("sql"), body.flag("swallow"));
     if (body.flag("refuse")) {
       throw new Refused(Map.of("refused", true));
     } else if (body.flag("fail")) {

@@ -101,7 +101,11 @@ public record Barrier(DataSource source, JsonCodec codec, int isolation) {
         AtomicReference<Settled> result = new AtomicReference<>();
         local.commitAfter(
             connection -> work.run(connection, row.output()),
-            answer -> result.set(record(local, row, call, answer.call())));
+            answer -> {
+              Settled settled = answer.call();
+              checkNoConflict(local, null);
+              result.set(record(local, row, call, settled));
+            });
         return result.get();
       } catch (RuntimeException e) {
         if (!mayRefuse) {
@@ -109,13 +113,19 @@ public record Barrier(DataSource source, JsonCodec codec, int isolation) {
         }
         refusal = refusalIn(e);
         // Work that has ignored the loss of its transaction may have refused because of that.
-        local.seal();
-        if (local.guard().hasConflict()) {
-          throw new SQLTransientException("the work was refused after a conflict", e);
-        }
+        checkNoConflict(local, e);
       }
     }
     return isBeginning(call) ? recordRefusal(call, refusal) : refusal;
+  }
+
+  /** After a savepoint, the transaction would go on without the statement that has failed. */
+  private static void checkNoConflict(LocalTransaction local, Exception cause) throws SQLException {
+    local.seal();
+    if (local.guard().hasConflict()) {
+      throw new SQLTransientException(
+          "the work has caught a deadlock or a serialization failure, so it runs again", cause);
+    }
   }
 
   /**

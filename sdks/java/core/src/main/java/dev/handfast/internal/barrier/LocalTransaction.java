@@ -3,6 +3,7 @@ package dev.handfast.internal.barrier;
 import dev.handfast.UnknownOutcomeException;
 import dev.handfast.internal.jdbc.BorrowedConnection;
 import dev.handfast.internal.jdbc.Guard;
+import dev.handfast.internal.jdbc.PoolScopes;
 import dev.handfast.service.LocalScope;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -69,7 +70,9 @@ public final class LocalTransaction implements AutoCloseable {
       return scope;
     }
     // Libraries for metrics and tracing wrap data sources.
-    return source.isWrapperFor(LocalScope.class) ? source.unwrap(LocalScope.class) : null;
+    return source.isWrapperFor(LocalScope.class)
+        ? source.unwrap(LocalScope.class)
+        : PoolScopes.find(source);
   }
 
   /** Runs the SDK's own statements, which the guard does not see. */

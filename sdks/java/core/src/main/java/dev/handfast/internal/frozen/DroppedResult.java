@@ -24,13 +24,12 @@ public final class DroppedResult {
   public static <F extends Serializable> F check(F function, String step) {
     Class<?> dropped = typeOf(Objects.requireNonNull(function, "function"));
     if (dropped == ResultType.Erased.class) {
-      String message =
+      // Its type is not known before it runs, and then the compiled lambda has dropped it.
+      throw new IllegalArgumentException(
           "a function of `%s` drops the result of another function, which may be a future:"
                   .formatted(step)
               + " wait for it, as with join(), or put the call in a block on a line of its own if"
-              + " it is none";
-      // No type shows a future here, so the function may be correct.
-      System.getLogger("dev.handfast").log(System.Logger.Level.WARNING, message);
+              + " it is none");
     } else if (Outputs.isAsynchronous(dropped)) {
       throw new IllegalArgumentException(
           "a function of `%s` returns a %s, for which nobody waits: wait for it in the function,"

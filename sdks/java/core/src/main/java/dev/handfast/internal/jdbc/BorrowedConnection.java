@@ -47,7 +47,7 @@ public final class BorrowedConnection {
   /** Also takes a connection to another kind of database, whose {@link #dialect} is null. */
   public static BorrowedConnection takeAny(DataSource pool, boolean isReadOnly)
       throws SQLException {
-    Connection raw = pool.getConnection();
+    Connection raw = PoolScopes.poolOf(pool).getConnection();
     if (Handle.isHandle(raw)) {
       throw new SQLException(
           "this DataSource gives the connection of a running transaction: use its pool");

@@ -19,7 +19,7 @@ public enum Dialect {
   }
 
   /** Returns null for any other kind of database. */
-  static Dialect find(Connection connection) throws SQLException {
+  public static Dialect find(Connection connection) throws SQLException {
     return switch (connection.getMetaData().getDatabaseProductName()) {
       case "PostgreSQL" -> POSTGRES;
       case "MySQL", "MariaDB" -> MYSQL;

@@ -17,7 +17,7 @@ import org.springframework.context.annotation.Import;
 class OfficeApplication {
   @Bean
   Saga<Booking> booking(DataSource source, Office office) {
-    Saga<Booking> saga = Saga.of("booking", 1, Booking.class).edition(2027);
+    Saga<Booking> saga = Saga.of("booking", 1, Booking.class);
     saga.transaction("issue", Database.of(source), (db, call) -> office.issue(call.input().seat()))
         .isolation(Connection.TRANSACTION_SERIALIZABLE);
     return saga;

@@ -52,7 +52,7 @@ class OfficeTest extends OfficeTestBase {
   void aStepStartsASagaWithItsCommitAndAllIsMeasured() throws SQLException {
     var registry = new SimpleMeterRegistry();
     meters.bindTo(registry);
-    Saga<Booking> parent = Saga.of("parent", 1, Booking.class).edition(2027);
+    Saga<Booking> parent = Saga.of("parent", 1, Booking.class);
     parent.transaction(
         "start",
         Database.of(source),
@@ -101,7 +101,7 @@ class OfficeTest extends OfficeTestBase {
 
   @Test
   void aBranchInAStepIsRefusedWithTheWayThatWorks() {
-    Saga<Booking> saga = Saga.of("mistaken", 1, Booking.class).edition(2027);
+    Saga<Booking> saga = Saga.of("mistaken", 1, Booking.class);
     saga.transaction("start", Database.of(source), (db, call) -> transactions.current())
         .with(step -> step.retry(Retry.create().attempts(1)));
     Worker worker = Worker.of(hf, saga).start();

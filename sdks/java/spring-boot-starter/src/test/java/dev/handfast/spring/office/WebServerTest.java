@@ -2,6 +2,7 @@ package dev.handfast.spring.office;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.handfast.Handfast;
@@ -128,7 +129,7 @@ class WebServerTest extends OfficeTestBase {
     try {
       var plain = new IdempotencyFilter(hf, "office", List.of());
       Filter filter = plain.user(request -> (String) request.getAttribute("account"));
-      assertTrue(runs(plain, post("/pay", "g", null, "old")));
+      assertTrue(runs(plain.caller("Authorization"), post("/pay", "f", null, "old")));
       assertTrue(runs(filter, post("/pay", "g", "ann", "old")));
       filter.doFilter(
           post("/pay", "g", null, "wrong"),
@@ -150,13 +151,42 @@ class WebServerTest extends OfficeTestBase {
   }
 
   @Test
-  void withAnEditionThePrincipalIsTheUserUnlessAnOptionSaysOtherwise() throws Exception {
-    var byEdition = new IdempotencyFilter(hf, "office", List.of());
-    assertFalse(runsAgainWithNewToken(byEdition, "c"));
-    assertTrue(runsAgainWithNewToken(byEdition.user(request -> null), "d"));
-    List<KeyRule> byHeader = List.of(KeyRule.all().caller("Authorization"));
-    assertTrue(runsAgainWithNewToken(new IdempotencyFilter(hf, "office", byHeader), "e"));
-    assertTrue(
-        runsAgainWithNewToken(new IdempotencyFilter(node.client(), "office", List.of()), "f"));
+  void thePrincipalIsTheUserUnlessAnOptionSaysOtherwise() throws Exception {
+    var byPrincipal = new IdempotencyFilter(hf, "office", List.of()).principal();
+    assertFalse(runsAgainWithNewToken(byPrincipal, "c"));
+    assertTrue(runsAgainWithNewToken(byPrincipal.user(request -> null), "d"));
+    assertTrue(runsAgainWithNewToken(byPrincipal.caller("Authorization"), "e"));
+  }
+
+  @Test
+  void theFilterStartsOnlyIfEachRequestHasACaller() throws Exception {
+    KeyRule pay = KeyRule.of("POST /pay");
+    KeyRule rest = KeyRule.all().caller("nobody");
+    for (var rules :
+        List.of(List.<KeyRule>of(), List.of(pay.caller("X-Key")), List.of(pay, rest))) {
+      Filter filter = new IdempotencyFilter(hf, "office", rules);
+      assertThrows(IllegalStateException.class, () -> filter.init(null));
+      assertThrows(IllegalStateException.class, () -> runs(filter, post("/pay", "i", null, "a")));
+    }
+    new IdempotencyFilter(hf, "office", List.of(pay.exempt(), rest)).init(null);
+    assertThrows(IllegalArgumentException.class, () -> pay.caller("nobody", "X-Key"));
+    var shared = new IdempotencyFilter(hf, "office", List.of(pay)).caller("nobody");
+    assertFalse(runsAgainWithNewToken(shared, "j"));
+  }
+
+  @Test
+  void cookiesDoNotTellCallersApart() throws Exception {
+    for (String visit : List.of("first", "second")) {
+      var request = post("/pay", "k", null, "old");
+      request.addHeader("Cookie", "visit=" + visit);
+      assertEquals(visit.equals("first"), runs(keys.getFilter(), request));
+    }
+  }
+
+  @Test
+  void aKeyOfTheFormerCallerDoesNotRunAgain() throws Exception {
+    var former = new IdempotencyFilter(hf, "office", List.of()).caller("authorization", "cookie");
+    assertTrue(runs(former, post("/pay", "l", "ann", "old")));
+    assertFalse(runs(keys.getFilter(), post("/pay", "l", "ann", "old")));
   }
 }

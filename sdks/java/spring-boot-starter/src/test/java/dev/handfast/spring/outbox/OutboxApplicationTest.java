@@ -89,7 +89,7 @@ class OutboxApplicationTest {
     }
   }
 
-  private static final class WithoutJpa extends ClassLoader {
+  static final class WithoutJpa extends ClassLoader {
     WithoutJpa() {
       super(OutboxApplicationTest.class.getClassLoader());
     }

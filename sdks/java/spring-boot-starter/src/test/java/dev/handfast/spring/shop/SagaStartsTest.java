@@ -9,8 +9,7 @@ import dev.handfast.SagaRun;
 import dev.handfast.saga.Saga;
 import java.math.BigDecimal;
 import java.time.Duration;
-import java.util.logging.Level;
-import java.util.logging.Logger;
+import java.util.List;
 import org.junit.jupiter.api.Test;
 
 /** A saga that starts with the commit of a method. */
@@ -65,33 +64,34 @@ class SagaStartsTest extends ShopTestBase {
   }
 
   @Test
-  void theClientsOwnStartWarnsOnceAndOnlyBeforeTheCommit() throws Exception {
-    Runnable start = () -> assertThrows(ProblemException.class, () -> hf.startSaga(SagaRun.of(id)));
-    Logger log = Logger.getLogger("dev.handfast");
-    Level level = log.getLevel();
-    log.setLevel(Level.WARNING);
-    log.setFilter(
-        entry -> {
-          if (entry.getMessage().contains(id)) {
-            heard.add(entry.getMessage());
-          }
-          return false;
+  void theClientsOwnStartIsRefusedOnlyBeforeTheCommit() throws Exception {
+    // The node has no such saga, so its refusal shows that the start was sent.
+    Runnable sent = () -> assertThrows(ProblemException.class, () -> hf.startSaga(SagaRun.of(id)));
+    in.required(
+        () -> {
+          buy();
+          var refusal =
+              assertThrows(IllegalStateException.class, () -> hf.startSaga(SagaRun.of(id)));
+          assertTrue(refusal.getMessage().contains("transactions.current().startSaga"));
+          hf.outsideTransaction(sent::run);
+          beans.publishEvent(new Listeners.AfterCommit(() -> heard.add(describe(sent))));
         });
-    try {
-      in.required(
-          () -> {
-            buy();
-            beans.publishEvent(new Listeners.AfterCommit(start::run));
-          });
-      in.readOnly(start::run);
-      assertEquals(0, heard.size());
-      in.required(start::run);
-      in.required(start::run);
-    } finally {
-      log.setFilter(null);
-      log.setLevel(level);
-    }
-    assertEquals(1, heard.size());
-    assertTrue(heard.get(0).contains("transactions.current().startSaga"), heard.get(0));
+    in.readOnly(sent::run);
+    assertEquals(List.of("sent"), heard);
+  }
+
+  private static String describe(Runnable start) {
+    start.run();
+    return "sent";
+  }
+
+  @Test
+  void workOutsideTheTransactionStaysAfterItsRollback() {
+    rolledBack(
+        () -> {
+          take();
+          hf.outsideTransaction(this::debitBySql);
+        });
+    assertBooks(70, 10);
   }
 }

@@ -220,8 +220,7 @@ class SchemaWrapperTest extends ShopTestBase {
   }
 
   @Test
-  void withAnEditionEachUndeclaredVariableIsAKey() {
-    properties.put("handfast.edition", "2027");
+  void eachUndeclaredVariableIsAKey() {
     start("plain");
     usesSql = true;
     variable = "app.shop_id";

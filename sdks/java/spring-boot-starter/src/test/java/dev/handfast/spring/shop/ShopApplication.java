@@ -83,7 +83,7 @@ class ShopApplication {
 
   @Bean
   Saga<Order> signUp(DataSource ledger, Accounts accounts) {
-    Saga<Order> saga = Saga.of("sign-up", 1, "shop", Order.class).edition(2027);
+    Saga<Order> saga = Saga.of("sign-up", 1, "shop", Order.class);
     saga.transaction(
         "open",
         Database.of(ledger),

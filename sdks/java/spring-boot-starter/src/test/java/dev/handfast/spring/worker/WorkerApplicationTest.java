@@ -71,7 +71,7 @@ class WorkerApplicationTest {
 
     @Bean
     Saga<Letter> welcome(Mailer mailer) {
-      Saga<Letter> saga = Saga.of("welcome", 1, Letter.class).edition(2027);
+      Saga<Letter> saga = Saga.of("welcome", 1, Letter.class);
       saga.external("send", String.class, call -> mailer.send(call.input(), call.key()));
       return saga;
     }
@@ -124,7 +124,7 @@ class WorkerApplicationTest {
   }
 
   @Test
-  void theEditionStartsWithoutTheNodeUnlessThePropertyIsOff() {
+  void itStartsWithoutTheNodeUnlessThePropertyIsOff() {
     node.kill();
     try (var context = application.build().run()) {
       assertFalse(context.getBean(Worker.class).ended().isDone());

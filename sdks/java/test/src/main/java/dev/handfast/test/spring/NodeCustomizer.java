@@ -62,8 +62,7 @@ record NodeCustomizer(List<String> resources, List<String> settings) implements 
     HandfastNode.Builder builder = HandfastNode.builder();
     addPairs(resources, environment, builder::resource);
     addPairs(settings, environment, builder::setting);
-    Integer edition = environment.getProperty("handfast.edition", Integer.class);
-    return (edition == null ? builder : builder.edition(edition)).build();
+    return builder.build();
   }
 
   private static void addPairs(

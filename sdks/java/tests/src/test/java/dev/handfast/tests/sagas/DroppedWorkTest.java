@@ -12,6 +12,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.Future;
 import java.util.function.Function;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
@@ -96,10 +97,26 @@ class DroppedWorkTest extends WorkerTestBase {
     saga.external("a", call -> retry(() -> sendAsync(call).join(), 3));
     saga.external("b", call -> await(() -> sendAsync(call)));
     saga.external("c", call -> pending.remove(call.key()));
-    saga.afterCommit("d", unused, (db, call) -> note.apply(call.key()));
-    saga.external("e", call -> note.apply(call.key()));
-    Callable<Boolean> work = () -> true;
-    saga.external("f", call -> retry(work, 3));
+    saga.external(
+        "d",
+        call -> {
+          note.apply(call.key());
+        });
+  }
+
+  @Test
+  void aResultWhoseTypeIsErasedIsNotDropped() {
+    Function<SagaCall<Job>, CompletableFuture<Boolean>> send = this::sendAsync;
+    Callable<Future<?>> work = () -> begun;
+    List<Executable> declarations =
+        List.of(
+            () -> saga.external("a", call -> send.apply(call)),
+            () -> saga.external("a", send::apply),
+            () -> saga.afterCommit("a", unused, (db, call) -> send.apply(call)),
+            () -> saga.external("a", call -> retry(work, 3)));
+    for (Executable declare : declarations) {
+      assertHas(assertThrows(IllegalArgumentException.class, declare), "may be a future");
+    }
   }
 
   /** As in Netty. */

@@ -24,7 +24,7 @@ import org.junit.jupiter.api.extension.RegisterExtension;
 
 /** The guide quotes these tests, in its pages on testing and on versions. */
 class GuideTest {
-  @RegisterExtension static HandfastNode node = HandfastNode.builder().edition(2027).build();
+  @RegisterExtension static HandfastNode node = HandfastNode.builder().build();
 
   record Seat(String id) {}
 
@@ -43,7 +43,7 @@ class GuideTest {
 
   static Saga<Seat> declareBooking(int version, FakeProvider provider) {
     Saga<Seat> booking = Saga.of("booking", version, Seat.class);
-    booking.edition(2027).deadline(ofDays(1));
+    booking.deadline(ofDays(1));
     booking
         .external("charge", call -> provider.charge(call.key()))
         .undo(call -> provider.charges.remove(call.key()));

@@ -100,7 +100,7 @@ class SagaManualTest {
 
     Database ledger = Database.of(pool); // a DataSource
     Saga<Order> order = Saga.of("order", 1, "shop", Order.class);
-    order.edition(2027).deadline(Duration.ofDays(4));
+    order.deadline(Duration.ofDays(4));
 
     var discount =
         order.transaction(
@@ -151,14 +151,14 @@ class SagaManualTest {
   @Test
   void aCartFallsBackToABill() throws Exception {
     Saga<Cart> cart = Saga.of("cart", 1, "shop", Cart.class);
-    cart.edition(2027).deadline(Duration.ofHours(1));
+    cart.deadline(Duration.ofHours(1));
     var prices =
         cart.transaction(
                 "prices", BigDecimal.class, ledger, (db, call) -> call.item(Line.class).price())
-            .with(branch -> branch.forEach("input.lines"));
+            .with(branch -> branch.forEach("input.lines").compensation("easy"));
     cart.external("card", String.class, ledger, call -> provider.charge(call.outputs(prices)))
         .needs(prices)
-        .with(branch -> branch.onRefusal("continue"));
+        .with(branch -> branch.onRefusal("continue").compensation("none"));
     cart.transaction("bill", ledger, (db, call) -> bill(db, call.outputs(prices)))
         .needs(prices)
         .with(branch -> branch.onlyIf("refused(card)"));

@@ -112,14 +112,21 @@ class StartsTest {
   }
 
   @Test
-  void theClientsOwnStartWarnsOnceInsideABlock() {
-    Runnable start =
-        () -> assertThrows(ProblemException.class, () -> booking.start(hf, name, INPUT));
-    Runnable inBlock = () -> hf.transaction(Request.create(), tx -> start.run());
-    hf.transaction(Request.create(), tx -> {});
-    assertEquals("", logOf(start));
-    assertTrue(logOf(inBlock).contains("tx.startSaga"));
-    assertEquals("", logOf(inBlock));
+  void theClientsOwnStartInABlockNeedsOutsideTransaction() {
+    Worker worker = serve();
+    Block block =
+        tx -> {
+          var refusal =
+              assertThrows(IllegalStateException.class, () -> booking.start(hf, name, INPUT));
+          assertHas(refusal, "tx.startSaga", "withCommit", "outsideTransaction");
+          assertNoRun();
+          hf.outsideTransaction(() -> booking.start(hf, name, INPUT));
+          assertThrows(IllegalStateException.class, () -> booking.run(hf, name, INPUT));
+        };
+    try (worker) {
+      hf.transaction(Request.of(parent), block);
+      assertRanOnce(name);
+    }
   }
 
   @Test

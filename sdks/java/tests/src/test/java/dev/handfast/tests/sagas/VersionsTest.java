@@ -20,13 +20,13 @@ class VersionsTest extends WorkerTestBase {
   record Seat(String id, Optional<String> meal) {}
 
   private <I> Saga<I> declareBooking(int version, Class<I> input) {
-    Saga<I> booking = Saga.of(name, version, input).edition(2027);
+    Saga<I> booking = Saga.of(name, version, input);
     booking.external("charge", call -> seen.add(call.input()));
     return booking;
   }
 
   private Saga<SeatV1> declareTrip(int version, Saga<?> booking) {
-    Saga<SeatV1> trip = Saga.of(name + "-trip", version, SeatV1.class).edition(2027);
+    Saga<SeatV1> trip = Saga.of(name + "-trip", version, SeatV1.class);
     SagaRun child = SagaRun.of(booking.name()).version(booking.version());
     child = child.gid(Template.of("{{gid}}-seat")).input(Map.of("id", "A1"));
     return trip.add(Branch.start("book", child));

@@ -72,7 +72,7 @@ class WorkerResultsTest extends WorkerTestBase {
 
   @Test
   void theManualsProgramReturnsOrRefusesAndIsUndone() {
-    Saga<Payment> order = Saga.of("order", 1, Payment.class).edition(2027); // no resource
+    Saga<Payment> order = Saga.of("order", 1, Payment.class); // no resource
     var charge =
         order
             .external("charge", String.class, call -> provider.charge(call.input(), call.key()))

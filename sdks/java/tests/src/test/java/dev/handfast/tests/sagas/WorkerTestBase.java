@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import dev.handfast.AbortedException;
 import dev.handfast.Branch;
 import dev.handfast.Handfast;
+import dev.handfast.OnExhausted;
 import dev.handfast.Retry;
 import dev.handfast.internal.Backoff;
 import dev.handfast.saga.Run;
@@ -33,7 +34,7 @@ abstract class WorkerTestBase {
 
   final String name = Stage.newName();
   final Handfast hf = node.client();
-  final Saga<Job> saga = Saga.of(name, 1, Job.class);
+  final Saga<Job> saga = Saga.of(name, 1, Job.class).onExhausted(OnExhausted.ABORT);
   final List<Object> seen = new CopyOnWriteArrayList<>();
   final CompletableFuture<Void> begun = new CompletableFuture<>();
   final CompletableFuture<Void> released = new CompletableFuture<>();
@@ -57,6 +58,11 @@ abstract class WorkerTestBase {
 
   static Branch once(Branch branch) {
     return branch.retry(Retry.create().attempts(1));
+  }
+
+  /** For a step that needs no undo. */
+  static Branch easy(Branch branch) {
+    return branch.compensation("easy");
   }
 
   String blockUntilInterrupt() throws InterruptedException {
