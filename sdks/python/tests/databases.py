@@ -9,6 +9,8 @@ from urllib.parse import unquote, urlsplit
 import psycopg
 import pymysql
 
+from handfast import outside_transaction
+
 VARIABLES = {"postgres": "HANDFAST_TEST_POSTGRES", "mysql": "HANDFAST_TEST_MYSQL"}
 DRIVERS = {"postgres": "postgresql+psycopg", "mysql": "mysql+pymysql"}
 ASYNC_DRIVERS = {"postgres": "postgresql+asyncpg", "mysql": "mysql+aiomysql"}
@@ -61,7 +63,8 @@ class Database:
         except IndexError:
             connection = self.connect(autocommit=True)
         try:
-            with connection.cursor() as cursor:
+            # It stands for another process, also if a test calls it inside a block.
+            with outside_transaction(), connection.cursor() as cursor:
                 cursor.execute(sql, params)
                 rows = list(cursor.fetchall()) if cursor.description else []
         except BaseException:

@@ -10,6 +10,8 @@ from libraries import POSTGRES, Item, both, done, over
 from psycopg.rows import dict_row
 from sqlalchemy import event, orm
 
+from handfast import outside_transaction
+
 pytestmark = pytest.mark.anyio
 TENANT = {"schema_translate_map": {None: "tenant"}}
 
@@ -154,7 +156,8 @@ async def test_a_table_lock_after_settings_and_savepoints_precedes_the_snapshot(
     await make_serializable(app)
     with app.database.connect() as rival:
         async with app.joined():
-            rival.execute("INSERT INTO item VALUES (%s)", [app.gid])
+            with outside_transaction():
+                rival.execute("INSERT INTO item VALUES (%s)", [app.gid])
             await app.run("SET LOCAL app.tenant = 'a;'")
             with pytest.raises(Exception, match="could not obtain lock"):
                 async with app.savepoint():

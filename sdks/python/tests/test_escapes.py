@@ -6,7 +6,7 @@ import uuid
 import pytest
 from libraries import ALL, App, both, connect, done, entered, over
 
-from handfast import Aborted, Handfast, NotFound, outside_transaction
+from handfast import Handfast, NotFound, outside_transaction
 
 pytestmark = pytest.mark.anyio
 
@@ -31,14 +31,14 @@ async def insert_and_commit(app):
 
 @over(ALL)
 async def test_a_write_on_an_unjoined_connection_aborts_even_if_it_is_caught(app, other):
-    with pytest.raises(Aborted):
+    with pytest.raises(RuntimeError, match="has not joined"):
         async with app.joined():
             await app.insert()
             await other.run("SELECT name FROM item WHERE name = 'INSERT'")
             with pytest.raises(RuntimeError, match=r"`tx.join`.*outside_transaction"):
                 await insert_and_commit(other)
     await insert_and_commit(other)
-    assert (app.has(), other.has()) == (False, True)
+    assert (app.ended(), app.has(), other.has()) == ("aborted", False, True)
 
 
 @both("session", "async_psycopg", "django")

@@ -93,8 +93,8 @@ def attempts_of(hf, before=lambda _: None):
     return attempts
 
 
-def test_by_default_a_start_needs_the_node(closed_url):
-    with Handfast(closed_url, timeout=0) as hf:
+def test_a_start_can_insist_on_the_node(closed_url):
+    with Handfast(closed_url, timeout=0, start_without_node=False) as hf:
         steps = steps_with(saga_with("a", resource="shop"))
         for start in (hf.worker(saga_with("a")).start, hf.group("g").create):
             with pytest.raises(Unreachable):
@@ -106,7 +106,7 @@ def test_by_default_a_start_needs_the_node(closed_url):
 @clients
 async def test_a_worker_starts_without_the_node_and_connects_later(client, node, caplog):
     node.kill()
-    hf, saga = client(node.url, start_without_node=True), saga_with("a")
+    hf, saga = client(node.url), saga_with("a")
     worker = hf.worker(saga)
     await done(worker.start())
     assert worker.is_healthy()
@@ -119,14 +119,14 @@ async def test_a_worker_starts_without_the_node_and_connects_later(client, node,
 
 
 def test_a_worker_that_has_never_connected_stops(closed_url):
-    hf = Handfast(closed_url, start_without_node=True, fail_fast=True)
+    hf = Handfast(closed_url, fail_fast=True)
     with hf, hf.worker(saga_with("a")) as worker:
         assert worker.is_healthy()
     assert not worker.is_healthy()
 
 
 def test_refusals_are_loud_at_the_start_and_later(node, caplog):
-    with Handfast(node.url, start_without_node=True) as hf:
+    with Handfast(node.url) as hf:
         hf.apply_saga({"name": "order", "version": 1, "branches": [*Branches().wait("w", delay=1)]})
         hf.group("g").create(types=["A"])
         steps = steps_with(saga_with("a", resource="shop"))
@@ -152,7 +152,7 @@ def test_refusals_are_loud_at_the_start_and_later(node, caplog):
 @clients
 async def test_served_sagas_and_groups_are_stored_when_the_node_is_up(client, node):
     node.kill()
-    hf = client(node.url, start_without_node=True)
+    hf = client(node.url)
     steps = steps_with(saga_with("a", resource="shop"))
     assert await register(steps, hf) == []
     await done(hf.group("g").create(types=["A"], start="start"))
@@ -176,7 +176,7 @@ async def test_served_sagas_and_groups_are_stored_when_the_node_is_up(client, no
 
 
 def test_closing_the_client_gives_up_its_start(closed_url, caplog):
-    with Handfast(closed_url, start_without_node=True) as hf:
+    with Handfast(closed_url) as hf:
         hf.group("g").create()
     assert "given up" in logged(caplog, logging.WARNING)[-1]
 

@@ -13,7 +13,7 @@ from fastapi.testclient import TestClient
 from libraries import Base, Item, both, done, over
 from sqlalchemy.orm import Session
 
-from handfast import Handfast, Template
+from handfast import Handfast, Template, outside_transaction
 from handfast.testing import RecordedDelivery, RecordedStart, without_recording
 
 PAGE = Path(__file__).parents[3] / "docs/reference/python.md"
@@ -193,7 +193,8 @@ def test_other_work_raises_with_its_cure(hf, handfast_recorded):
         (lambda tx: tx.sql("a", "db", "SELECT 1"), "needs a node"),
         (lambda tx: tx.deliver("shop", "T", only_if="false"), "needs a node"),
         (lambda tx: tx.headers(), "needs a node"),
-        (lambda tx: hf.run_saga("other"), "needs a node"),
+        (lambda tx: outside_transaction()(hf.run_saga)("other"), "needs a node"),
+        (lambda tx: hf.start_saga("other"), "`tx.start_saga`"),
         (lambda tx: hf.lock("a").__enter__(), "needs a node"),
     ]:
         with pytest.raises(RuntimeError, match=cure), hf.transaction() as tx:

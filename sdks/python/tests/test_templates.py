@@ -30,9 +30,15 @@ def strict(handfast_node):
         yield client
 
 
-@pytest.mark.parametrize("has_option", [True, False])
-def test_text_stays_text(hf, strict, recorder, has_option):
-    client, text = (strict, lambda value: value) if has_option else (hf, literal)
+@pytest.fixture
+def lax(handfast_node):
+    with Handfast(handfast_node.url, literal_strings=False) as client:
+        yield client
+
+
+@pytest.mark.parametrize("is_default", [True, False])
+def test_text_stays_text(hf, lax, recorder, is_default):
+    client, text = (hf, lambda value: value) if is_default else (lax, literal)
     data = {"notes": [Note(one) for one in TEXTS], "{{pay}}": 1}
     arrived = {"notes": [{"text": one} for one in TEXTS], "{{pay}}": 1}
     with warnings.catch_warnings(), client.transaction("g") as tx:
@@ -62,10 +68,10 @@ def test_text_can_stand_beside_a_template(hf, strict, recorder):
     assert [event.data for event in hf.events.read_stream("s")] == [7]
 
 
-def test_a_plain_template_keeps_its_meaning_with_a_warning(hf, recorder):
+def test_a_plain_string_can_be_a_template_with_a_warning(lax, recorder):
     branches = Branches().step("a", "shop", "POST /a", body={"secret": "{{input.secret}}"})
     with pytest.warns(TemplateWarning, match="`a.do`") as caught:
-        hf.submit(branches, input={"secret": 1})
+        lax.submit(branches, input={"secret": 1})
     [warning] = caught
     assert (warning.filename, "secret" in str(warning.message)) == (__file__, False)
     assert recorder.requests[0].body == {"secret": 1}

@@ -151,10 +151,22 @@ def test_the_current_span_reaches_the_service(hf, recorder):
     assert int(recorder.requests[0].headers["traceparent"].split("-")[1], 16) == 0xABC
 
 
-@pytest.mark.parametrize("number", [2**64, Decimal("0.12345678901234567890123")])
-def test_a_number_is_kept_or_refused_but_never_rounded(hf, number):
+@pytest.mark.parametrize(
+    "number", [2**70, Decimal("99999999999999.99"), Decimal("0.12345678901234567890123")]
+)
+def test_a_number_is_kept_or_refused_but_never_rounded(hf, recorder, number):
+    constant = Branches().step("a", "shop", "POST /a", body={"n": number})
+    from_input = Branches().step("a", "shop", "POST /a", body={"n": Template("{{input.n}}")})
     with pytest.raises(ValueError, match=r"a\.do\.body\.n"):
-        hf.submit(Branches().step("a", "shop", "POST /a", body={"n": number}))
+        hf.apply_saga({"name": "pay", "version": 1, "branches": [*constant]})
+    hf.apply_saga({"name": "pay", "version": 1, "branches": [*from_input]})
+    hf.submit(constant)
+    hf.submit(from_input, input={"n": number})
+    hf.run_saga("pay", {"n": number})
+    with hf.transaction(input={"n": number}) as tx:
+        tx.step("a", "shop", "POST /a", body={"n": number})
+        tx.step("b", "shop", "POST /a", body={"n": Template("{{input.n}}")})
+    assert [one.body for one in recorder.requests] == [{"n": number}] * 5
     hf.submit(Branches().events("e", [{"stream": "s", "type": "T", "data": number}]), ack="applied")
     assert [event.data for event in hf.events.read_stream("s")] == [number]
 

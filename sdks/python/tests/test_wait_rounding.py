@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from handfast import AsyncHandfast, Handfast, LockHeld, ProblemError, lock
-from handfast.idempotency import _keys
+from handfast.idempotency import AsgiMiddleware, _keys
 
 
 def refuse(recorder, code):
@@ -39,5 +39,5 @@ async def test_the_wait_for_a_running_key(recorder, monkeypatch, wait, wait_ms):
     monkeypatch.setattr(_keys, "time", SimpleNamespace(monotonic=ticking_clock()))
     async with AsyncHandfast(recorder.url) as hf:
         with pytest.raises(ProblemError, match="key_running"):
-            await _keys.Keys(hf._link, "shop", [])._ask("k", {}, wait)
+            await AsgiMiddleware(None, hf, "shop", caller=["nobody"])._keys._ask("k", {}, wait)
     assert waits(recorder) == [None, wait_ms]

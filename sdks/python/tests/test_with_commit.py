@@ -175,7 +175,6 @@ async def test_a_bad_request_is_refused_before_the_insert(shop):
         (ValueError, "258 bytes", lambda: start("s", labels={"a": "é" * 129})),
         (ValueError, "9 labels", lambda: start("s", labels=dict.fromkeys("abcdefghi", "x"))),
         (ValueError, "`delay`", lambda: start("s", delay="soon")),
-        (ValueError, "more digits", lambda: start("s", {"n": 2**70})),
         (ValueError, "1048576", lambda: start("s", {"text": "é" * 2**19})),
         (ValueError, "surrogate", lambda: shop.outbox.signal("g", "paid", "\ud800")),
         (ValueError, "signal's name", lambda: shop.outbox.signal("g", "is paid")),

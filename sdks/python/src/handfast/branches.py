@@ -320,16 +320,23 @@ def _with(call: AnyCall, body: Any) -> AnyCall:
 
 
 def exact(branch: wire.Branch) -> wire.Branch:
-    """The branch in a form in which the node changes none of its numbers."""
+    """The branch with its statements' numbers in a form in which no database rounds them."""
     sent: dict[str, Any] = dict(branch)
     for field, value in branch.items():
         if field == "sql":
             sent[field] = _long_numbers_as_text(value)
         elif field in ("do", "undo") and isinstance(value, Mapping) and "sql" in value:
             sent[field] = {**value, "sql": _long_numbers_as_text(value["sql"])}
-        elif field != "events":
-            refuse_rounded(value, f"{branch.get('name')}.{field}")
     return cast(wire.Branch, sent)
+
+
+def exact_in_definition(branch: wire.Branch) -> wire.Branch:
+    """The node keeps the digits of a request, but would round a constant of a stored saga."""
+    sent = exact(branch)
+    for field, value in sent.items():
+        if field != "events":
+            refuse_rounded(value, f"{branch.get('name')}.{field}")
+    return sent
 
 
 def _long_numbers_as_text(value: Any) -> Any:
@@ -347,7 +354,7 @@ def _is_rounded(value: int | Decimal) -> bool:
 
 
 def refuse_rounded(value: Any, field: str) -> None:
-    """Raises `ValueError` for a number that the node would read as a different one."""
+    """Raises `ValueError` for a number that the node would store as a different one."""
     if isinstance(value, (int, Decimal)) and _is_rounded(value):
         raise ValueError(f"`{field}` has more digits than the node keeps: send it as a str")
     if isinstance(value, (list, tuple)):

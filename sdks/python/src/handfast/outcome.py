@@ -24,7 +24,7 @@ from ._parent import current_parent
 from ._sagas import lost_parts, values
 from ._waiting import own_steps
 from .audit import because
-from .branches import exact, refuse_rounded
+from .branches import exact, exact_in_definition
 from .errors import (
     Aborted,
     BadRequest,
@@ -301,7 +301,6 @@ async def submit(
     link: Link, branches: Iterable[wire.Branch], traceparent: str | None, **fields: Any
 ) -> wire.Transaction:
     fields = present(**fields)
-    refuse_rounded(fields.get("input"), "input")
     gid, strings = gid_or_new(link, fields.get("gid")), Strings(link.literal_strings)
     sent = [exact(strings.branch(branch)) for branch in branches]
     fields = strings.request(fields)
@@ -378,7 +377,6 @@ async def _run_stored(
 ) -> wire.Transaction:
     """With `repeats`, a request that may have arrived is sent until the node responds to it."""
     keywords.check(fields, keywords.OF_RUN, f"a run of `{name}`", ["within", "traceparent"])
-    refuse_rounded(fields["input"], "input")
     gid, is_made = gid_or_new(link, fields["gid"]), fields["gid"] is None
     body = {**with_label_texts(present(**fields)), "gid": gid}
     delay = body.pop("delay", None)
@@ -452,7 +450,7 @@ async def apply_saga(
     if is_literal is None:
         is_literal = link.literal_strings_in_definitions
     body = DefinitionStrings(is_literal).saga(definition)
-    body["branches"] = [exact(branch) for branch in body["branches"]]
+    body["branches"] = [exact_in_definition(branch) for branch in body["branches"]]
     path = f"/v1/sagas/{escape(definition['name'])}"
     headers = {**because(reason), **KEYS_FROM_NODE}
     return cast(wire.Saga, await link.json("PUT", path, body, headers=headers))

@@ -22,7 +22,7 @@ from ._events.incoming import BadMessage, Incoming
 from ._io import Backoff, block
 from ._link.node_calls import Link
 from ._local.guards import install_hooks
-from .branches import Branches, refuse_rounded
+from .branches import Branches
 from .events import Event, NewEvent, _append
 from .groups import _StoppedWaiting
 from .template import Template
@@ -99,8 +99,6 @@ class _Base:
         if size > BYTES_MAX and events:
             why = f"the events and the ids of their cause have {size} bytes"
             raise ValueError(f"{why}: emit at most {BYTES_MAX}")
-        if self._publish_to:
-            refuse_rounded(events, "events")
         return events
 
     async def _through_outage(self, handle: Callable[[], object], stop: Stop | None) -> None:

@@ -17,7 +17,7 @@ from ._link.node_calls import present
 from ._sagas import losses, values
 from ._sagas.functions import OWN_PARAMETERS, Function, Source
 from ._sagas.options import check_choice, check_concurrency, checked_queue, merged
-from .branches import Adds, Time, exact, refuse_rounded
+from .branches import Adds, Time, exact_in_definition
 from .errors import BadRequest
 from .template import Template
 
@@ -308,7 +308,7 @@ class Saga(Adds[None]):
         """For a version that is stored already, perhaps under the rules of an earlier release."""
         whole = {"name": self.name, "version": self.version, **self._fields}
         whole = DefinitionStrings(True).saga(cast(Any, {**whole, "branches": self._branches}))
-        whole["branches"] = [exact(branch) for branch in whole["branches"]]
+        whole["branches"] = [exact_in_definition(branch) for branch in whole["branches"]]
         return cast(wire.SagaDefinition, json.loads(json.dumps(whole)))
 
     def _check_not_sealed(self, declared: str) -> None:
@@ -466,7 +466,6 @@ class Saga(Adds[None]):
             _types.load(self._input, {} if input.sent is None else input.sent, "input")
         except _types.Misfit as misfit:
             raise _bad_input(misfit) from misfit
-        refuse_rounded(input.sent, "input")
         return input.sent
 
 

@@ -27,7 +27,7 @@ def hf():
 
 @pytest.fixture
 def saga():
-    return Saga(f"s{uuid.uuid4().hex}", version=1)
+    return Saga(f"s{uuid.uuid4().hex}", version=1, on_exhausted="abort")
 
 
 def warnings_with(caplog, text):
@@ -61,13 +61,13 @@ def with_itself():
 def test_an_output_travels_as_its_json_with_one_warning(hf, saga, caplog, value, arrives, path):
     seen = []
     charge = saga.external(lambda: seen.append("charged") or value, name="charge", **ONCE)
-    charge.undo(lambda output: seen.append(output))
+    charge.undo(lambda: seen.append("refunded"))
     saga.external(lambda charge: seen.append(charge), name="ship", only_if="charge != null")
     saga.wait("never", require="false")
     with hf.worker(saga):
         for _ in range(2):
             assert ended(hf, start_run(hf, saga)) == "aborted"
-    assert seen == ["charged", arrives, arrives] * 2
+    assert seen == ["charged", arrives, "refunded"] * 2
     assert len(warnings_with(caplog, f"`the result of charge{path}`")) == 1
 
 
@@ -140,28 +140,29 @@ def with_type() -> int:
     return 1
 
 
+@pytest.mark.parametrize("card", [with_literal, with_call])
+def test_a_comparison_with_null_is_refused_at_the_start(hf, saga, card):
+    saga.external(card, name="card", on_refusal="continue", compensation="easy")
+    saga.external(lambda: None, name="invoice", only_if="card == null")
+    with pytest.raises(ValueError, match=r"`refused\(card\)` or `ran\(card\)`"):
+        hf.worker(saga).start()
+
+
 @pytest.mark.parametrize(
-    ("card", "condition", "warnings", "invoices"),
+    ("card", "condition"),
     [
-        (with_literal, "card == null", 1, 1),
-        (with_call, "card == null", 1, 0),
-        (with_type, "card == null", 0, 0),
-        (with_literal, "refused(card)", 0, 0),
-        (with_literal, "!ran(card) && input.free != null", 0, 0),
+        (with_type, "card == null"),
+        (with_literal, "refused(card)"),
+        (with_literal, "!ran(card) && input.free != null"),
     ],
 )
-def test_a_comparison_with_null_warns_at_the_start(
-    hf, saga, caplog, card, condition, warnings, invoices
-):
+def test_a_clear_condition_is_accepted(hf, saga, card, condition):
     sent = []
-    saga.external(card, name="card", on_refusal="continue")
+    saga.external(card, name="card", on_refusal="continue", compensation="easy")
     saga.external(lambda: sent.append(1), name="invoice", only_if=condition)
     with hf.worker(saga):
-        at_start = warnings_with(caplog, "may return None")
         hf.run_saga(saga, {"free": False})
-    assert (len(at_start), len(sent)) == (warnings, invoices)
-    assert all("`refused(card)`" in one and "`ran(card)`" in one for one in at_start)
-    assert warnings_with(caplog, "may return None") == at_start
+    assert sent == []
 
 
 @dataclass
@@ -188,7 +189,7 @@ def test_a_constant_default_may_be_a_recent_date(hf, caplog):
 
 def test_every_finding_is_logged_when_the_saga_is_stored(hf, saga, caplog):
     for name in ("reserve", "charge", "ship"):
-        saga.external(with_type, name=name)
+        saga.external(with_type, name=name, compensation="none")
     with hf.worker(saga):
         findings = hf.apply_saga(saga.definition(), literal_strings=False)["findings"]
     assert len(findings) > 1

@@ -293,6 +293,7 @@ def test_the_rust_layer_takes_the_same_requests_for_the_same(node, tmp_path):
     ]
     command = [binary(), "proxy", "--upstream", node.url, "--server", node.url, "--scope", "shared"]
     command += ["--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--json"]
+    command += ["--caller", "authorization,cookie"]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     with subprocess.Popen(command, cwd=tmp_path, text=True, **pipes) as proxy:
         try:

@@ -42,7 +42,7 @@ def problem(status, code):
 
 def test_an_order_is_found_and_its_callers_follow_its_restart(hf, handfast_node):
     labels = {"customer": Template("{{input.customer}}"), "desk": "web", "note": "x"}
-    booking = Saga("booking", version=1, input=Booking, labels=labels)
+    booking = Saga("booking", version=1, input=Booking, labels=labels, on_exhausted="abort")
 
     @booking.external(retry={"attempts": 1}, undo_retry={"first_ms": 1})
     def charge(gid):

@@ -146,7 +146,6 @@ async def test_a_broker_gets_the_same_deliveries_each_time(service, recorder):
     for then, error in [
         (refuse, BarrierError),
         (lambda _: [Emit("", "Paid")], ValueError),
-        (lambda _: [Emit("a", "Paid", 2**70)], ValueError),
         (lambda _: [Emit("a", "Paid", "x" * 59_950)], ValueError),
         (lambda _: [Emit("a", "Paid")] * 65, ValueError),
     ]:

@@ -165,7 +165,11 @@ class Charge:
 
 
 def test_asyncio_with_models_failures_and_a_second_database(database, tmp_path, handfast_sagas):
-    saga, seen, other = new_saga(input=Payment), [], Sqlite(tmp_path / "other")
+    saga, seen, other = (
+        new_saga(input=Payment, on_exhausted="abort"),
+        [],
+        Sqlite(tmp_path / "other"),
+    )
     install(other)
 
     @saga.external

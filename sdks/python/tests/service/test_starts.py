@@ -100,15 +100,6 @@ def test_a_wrong_start_aborts_although_it_is_caught(hf):
             start(tx)
 
 
-def test_the_old_call_warns_once_inside_a_block(hf, caplog, handfast_recorded):
-    name = uuid.uuid4().hex
-    with hf.transaction():
-        hf.start_saga(name)
-        hf.start_saga(name)
-    hf.start_saga(f"{name}-later")
-    assert caplog.text.count("`tx.start_saga`") == 1
-
-
 def test_a_development_node_replaces_a_changed_version(caplog):
     class Development(Node):
         def _launch(self):

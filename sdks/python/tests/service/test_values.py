@@ -238,7 +238,7 @@ def test_a_version_that_is_stored_with_the_schema_of_pydantic_stays_valid(serve,
     assert steps.register(test.hf) == []
 
 
-def test_nothing_is_none_for_functions_and_conditions_see_that_the_step_has_run(serve, caplog):
+def test_without_an_edition_conditions_see_that_a_step_without_output_has_run(serve, monkeypatch):
     seen = []
 
     def declared() -> None:
@@ -277,12 +277,13 @@ def test_nothing_is_none_for_functions_and_conditions_see_that_the_step_has_run(
     saga.transaction(note)
     saga.wait("end", require="input.commits")
     saga.after_abort(lambda: seen.append("sorry"), name="sorry", only_if="earlier != null")
+    # The definition as an SDK of 0.6.0 stores it.
+    del saga._fields["edition"]
+    monkeypatch.setattr(saga, "definition", saga._unchecked_definition)
     test = serve(saga)
     assert play(test, saga, {"commits": False}, "a").code == "require_failed"
     assert seen == [None, None, None, {}, None, None, "sorry"]
     assert test.hf.run_saga(saga, {"commits": True}).outputs["bare"] is None
-    warned = [one.split("`")[1] for one in caplog.messages if "may return None" in one]
-    assert warned == ["declared", "bare", "skipped", "no_row", "first_row", "always", "earlier"]
 
 
 class Stamped(BaseModel):

@@ -85,7 +85,7 @@ def test_an_undo_waits_for_the_thread_of_a_cancelled_function(hf, way, provider)
 
 @pytest.mark.parametrize("error", [Refused, KeyError])
 def test_an_undo_waits_for_the_thread_of_a_function_that_has_raised(hf, error, provider):
-    saga = Saga(error.__name__, version=1)
+    saga = Saga(error.__name__, version=1, on_exhausted="abort")
 
     def check():
         provider.has_begun.wait(PATIENCE)
@@ -136,7 +136,7 @@ def test_an_object_with_an_async_call_runs_in_a_loop(hf):
 
 
 def test_a_blocking_decorator_of_an_async_function_is_named(hf):
-    saga = Saga("decorated", version=1)
+    saga = Saga("decorated", version=1, on_exhausted="abort")
 
     async def charge():
         await asyncio.sleep(1)

@@ -17,6 +17,7 @@ from recorder import ended, eventually, start_run
 from handfast import (
     Aborted,
     AsyncHandfast,
+    Call,
     Cancelled,
     Handfast,
     NotFound,
@@ -57,7 +58,7 @@ def hf(node):
 
 @pytest.fixture
 def saga():
-    return Saga(f"saga-{next(_numbers)}", version=1)
+    return Saga(f"saga-{next(_numbers)}", version=1, on_exhausted="abort")
 
 
 def aborted(hf, saga, gid=None):
@@ -96,7 +97,8 @@ def test_outputs_have_their_types(hf):
         assert run.output(charge) == charge()
         assert [one.amount - charge().amount for one in run.output(parts)] == [1, 2]
         assert [run.output(one) for one in (skipped, nothing, "paid")] == [None, None, 7]
-        assert told.get(timeout=PATIENCE) == (7, f"types/{hf.get('types')['branches'][-1]['id']}")
+        call = Call("types", hf.get("types")["branches"][-1]["id"], "do")
+        assert told.get(timeout=PATIENCE) == (7, call.uuid_key)
     with pytest.raises(TooLate):
         run.cancel()
     assert pickle.loads(pickle.dumps(started)) == Started(started.transaction)
@@ -143,9 +145,9 @@ def test_a_type_that_a_deployment_has_broken_cancels_no_run_that_pauses(hf):
             if self.name in rejected:
                 raise ValueError("a new rule")
 
-    saga = Saga("broken-types", version=1, input=Order, on_exhausted="pause")
+    saga = Saga("broken-types", version=1, input=Order)
 
-    @saga.external
+    @saga.external(**ONCE)
     def first(input: Order) -> str:
         rejected.add("input")
         return input.name
@@ -163,16 +165,18 @@ def test_a_type_that_a_deployment_has_broken_cancels_no_run_that_pauses(hf):
         return hf.run_saga("broken-types", {"name": name})
 
     with hf.worker(saga):
-        for name in ("input", "output"):
+        for name, step in [
+            ("first", "first"),
+            ("input", "takes_input"),
+            ("output", "takes_output"),
+        ]:
             with pytest.raises(Paused) as paused:
                 run(name)
-            assert paused.value.step == f"takes_{name}"
+            assert paused.value.step == step
             hf.get_run(paused.value.gid).cancel("the test ends")
-        # No function has accepted this input, so the fault is the caller's.
-        for name in ("first", "abort"):
-            with pytest.raises(Aborted) as refused:
-                run(name)
-            assert refused.value.body["code"] == "bad_input"
+        with pytest.raises(Aborted) as refused:
+            run("abort")
+        assert refused.value.body["code"] == "bad_input"
 
 
 @pytest.mark.parametrize("kind", [ValueError, SystemExit])
@@ -219,8 +223,10 @@ def test_the_mark_of_a_long_output_reaches_no_function(hf, saga):
     long.undo(lambda output: seen.append(output))
     saga.external(lambda long: seen.append("called"), name="reader")
     with hf.worker(saga):
-        assert "missing_output" in str(aborted(hf, saga))
-    assert seen == [None]
+        with pytest.raises(Aborted, match="missing_output") as caught:
+            hf.run_saga(saga)
+        eventually(lambda: hf.get(caught.value.gid)["branches"][0]["state"] == "stuck")
+    assert seen == []
 
 
 def test_a_result_that_the_node_does_not_read_holds_up_no_other(hf, saga, monkeypatch, caplog):

@@ -15,7 +15,6 @@ from .._io import Backoff, ReceivedResponse
 from .._link.node_calls import Call, Link, present
 from .._local.interface import release
 from .._waiting import own_steps
-from ..branches import refuse_rounded
 from ..errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from ..outcome import (
     Committed,
@@ -81,7 +80,6 @@ class Open(Work):
         await self._note_begin(await self._send_begin(self._trace()))
 
     async def _send_begin(self, headers: dict[str, str]) -> Call:
-        refuse_rounded(self._fields.get("input"), "input")
         body = {**self._fields, "gid": self.gid, "open": True, "owner": self._owner}
         if "ask" not in body:
             body.setdefault("joinable", True)

@@ -40,6 +40,10 @@ _UNJOINED_WRITE = (
 _NOT_AWAITED = "was not awaited, or is still running: wait for each one inside the block"
 
 
+class UnjoinedWrite(Misuse):
+    """The block ends with it, also if the application has caught it."""
+
+
 class Work:
     """One run of a block: its sessions, its other branches, and its calls to other services."""
 
@@ -85,11 +89,12 @@ class Work:
     def _path(self) -> str:
         return path_of(self.gid)
 
-    def own_drivers(self) -> list[Any]:
-        return [local.driver for local in [*self._locals.values(), *self._blocked]]
+    def own_connections(self) -> list[Any]:
+        locals = [*self._locals.values(), *self._blocked]
+        return [one for local in locals for one in (local.driver, local.db)]
 
     def before_other_write(self, address: object) -> None:
-        error = Misuse(_UNJOINED_WRITE)
+        error = UnjoinedWrite(_UNJOINED_WRITE)
         self.fail(error)
         raise error
 
@@ -362,6 +367,8 @@ class Work:
         if isinstance(failure, CallNotJoined):
             # A block that has passed no response at all is more likely wrong than unlucky.
             return failure.why if self._require_calls().has_response else None
+        if isinstance(failure, UnjoinedWrite):
+            return None
         is_addition = failure is self._failure and isinstance(failure, Exception)
         return "an addition has failed" if is_addition else None
 

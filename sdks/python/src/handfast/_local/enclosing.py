@@ -21,8 +21,8 @@ class Enclosing(Protocol):
     @property
     def is_open(self) -> bool: ...
 
-    def own_drivers(self) -> Iterable[Any]:
-        """The drivers' connections that are in its transaction."""
+    def own_connections(self) -> Iterable[Any]:
+        """Those in its transaction: the driver's, and perhaps a library's around it."""
 
     def before_other_write(self, address: object) -> None:
         """Raises if it allows no write to that database through another connection."""
@@ -67,7 +67,7 @@ def _identity(driver: Any) -> object:
 def is_enclosed(driver: Any) -> bool:
     """Whether the connection is in the transaction of an enclosing block or step."""
     wanted = _identity(driver)
-    return any(_identity(own) is wanted for one in enclosing() for own in one.own_drivers())
+    return any(_identity(own) is wanted for one in enclosing() for own in one.own_connections())
 
 
 def check_statement(

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from .enclosing import check_statement, enclosing
+from .enclosing import check_statement, enclosing, is_enclosed
 from .running import address
 
 _MYSQL = ("mysql", "mariadb")
@@ -96,8 +96,11 @@ def _hook_django() -> None:
     from django.db.backends.utils import CursorWrapper
 
     def check(cursor: Any, query: Any) -> None:
-        db, sql = cursor.db, text_of(query, cursor.db.connection)
-        is_mysql = db.vendor == "mysql"
+        db = cursor.db
+        # If a joined connection has connected anew, its own guard names that cause.
+        if is_enclosed(db):
+            return
+        sql, is_mysql = text_of(query, db.connection), db.vendor == "mysql"
         check_statement(db.connection, sql, lambda: address_of_django(db), is_mysql=is_mysql)
 
     _check_before(CursorWrapper, ["execute", "executemany"], check)

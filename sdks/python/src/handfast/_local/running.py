@@ -63,7 +63,7 @@ class RunningStep:
     def is_open(self) -> bool:
         return not self.has_ended
 
-    def own_drivers(self) -> list[object]:
+    def own_connections(self) -> list[object]:
         return [self.driver]
 
     def before_other_write(self, address: object) -> None:

@@ -11,7 +11,7 @@ from .._fields import durations, keywords
 from .._fields.labels import Labels, label_texts
 from .._link.node_calls import present
 from .._parent import current_parent
-from ..branches import AnyCall, Delivers, exact, refuse_rounded
+from ..branches import AnyCall, Delivers, exact
 from ..saga import Duration, Saga
 from ..template import Template, literal
 
@@ -44,7 +44,6 @@ def start(
         name = _name(saga, "the saga's name")
         # This converts a framework's values, and escapes nothing.
         input = literal(input)
-        refuse_rounded(input, "input")
     request = present(
         start=name,
         gid=_name(gid, "`gid`"),

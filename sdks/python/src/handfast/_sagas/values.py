@@ -34,7 +34,7 @@ class Input:
     sent: Any
     varying: set[defaults.Path] = field(default_factory=set)
     is_lossless: bool = False
-    """Whether it certainly fits its type, and the node keeps all its digits."""
+    """Whether it certainly fits its type."""
 
     def as_in(self, stored: Any) -> Any:
         """The input for a repeated start of the run that has the input `stored`."""
