@@ -6,6 +6,7 @@
 //! the token's scope; [`Api`] takes checked requests, and uses the lower parts of the coordinator
 //! to carry them out. The files of this folder add methods to both.
 
+mod adding;
 mod at_holder;
 mod begin;
 pub(super) mod bulk;

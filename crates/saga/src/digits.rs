@@ -1,9 +1,9 @@
 //! Keeps the numbers of a request as they were written.
 //!
 //! The wire's types hold JSON as `serde_json::Value`, which reads `99999999999999.99` as `…98`, and
-//! `10.50` as `10.5`. A request with such a number therefore keeps its text too, and the numbers are
-//! put back where JSON is written for a participant. Fingerprints are taken of the values, as in
-//! every release, so a repeat finds its transaction after an upgrade.
+//! `10.50` as `10.5`. A request with such a number therefore keeps its text too, and the numbers
+//! are put back where JSON is written for a participant. Fingerprints are taken of the values, as
+//! in every release, so a repeat finds its transaction after an upgrade.
 
 use std::{collections::BTreeMap, ops::Range};
 

@@ -54,8 +54,8 @@ pub struct Restarted {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gid_uses: Vec<String>,
     /// Why a bulk restart would leave this run out: `cancelled`, `refused`, `signalled`,
-    /// `no_failed_step`, `has_parent`, `child_twice`, `before_restore`, `announced`, `step_without_undo` or
-    /// `resolved`.
+    /// `no_failed_step`, `has_parent`, `child_twice`, `before_restore`, `announced`,
+    /// `step_without_undo` or `resolved`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cautions: Vec<String>,
 }
@@ -94,8 +94,8 @@ pub struct BulkRestarted {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restarted_as: BTreeMap<String, String>,
     /// The gids that were left out, by cause: `not_a_saga`, `subscription`, `superseded`,
-    /// `cancelled`, `refused`, `signalled`, `no_failed_step`, `has_parent`, `child_twice`, `before_restore`,
-    /// `announced`, `step_without_undo`, `resolved` or `restarted_before`.
+    /// `cancelled`, `refused`, `signalled`, `no_failed_step`, `has_parent`, `child_twice`,
+    /// `before_restore`, `announced`, `step_without_undo`, `resolved` or `restarted_before`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub left_out: BTreeMap<String, Vec<String>>,
     /// The places that use the gid, by saga and version, such as `order@3`.

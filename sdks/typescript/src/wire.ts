@@ -203,6 +203,11 @@ export type BeginKey = {
    * upgrade, and never depending on the request.
    */
   fingerprint?: Record<string, string>;
+  /**
+   * The `caller` under which an earlier deployment may have stored this key, so that the request
+   * does not run again. If it is empty, the key had no caller, and its response is not replayed.
+   */
+  former_caller?: string;
   /** What happens if an earlier run ended without saying what became of the request. */
   if_unknown?: IfUnknown;
   /** How long the run lasts without a `:renew` or `:checkpoint`. Default 60000. */
@@ -225,11 +230,6 @@ export type BeginKey = {
   wait_ms?: number;
   /** Who runs the request, for people: such as the host and the process. */
   worker?: string;
-  /**
-   * Who sends the request: any text, such as the `Authorization` header. Keys of different
-   * callers are different keys. Only a keyed hash of it is stored.
-   */
-  former_caller?: string;
 };
 
 /** A transaction to run. */
@@ -708,8 +708,8 @@ export type BulkRestarted = {
   gid_uses?: Record<string, Array<string>>;
   /**
    * The gids that were left out, by cause: `not_a_saga`, `subscription`, `superseded`,
-   * `cancelled`, `refused`, `signalled`, `no_failed_step`, `has_parent`, `before_restore`,
-   * `announced`, `step_without_undo`, `resolved` or `restarted_before`.
+   * `cancelled`, `refused`, `signalled`, `no_failed_step`, `has_parent`, `child_twice`,
+   * `before_restore`, `announced`, `step_without_undo`, `resolved` or `restarted_before`.
    */
   left_out?: Record<string, Array<string>>;
   /** The value of the filter's `after` for the next page; absent when all are done. */
@@ -1056,10 +1056,7 @@ export type Decision = {
 
 /** The defaults of a saga's branches. A branch overrides single fields and single rules. */
 export type Defaults = {
-  /**
-   * What happens when a step has used up its retries. If absent, it is `pause` with an
-   * `edition`, and `abort` without one.
-   */
+  /** What happens when a step has used up its retries. The default is `pause`. */
   on_exhausted?: OnExhausted;
   /** When a committed run releases its `locks`; `at_end` if absent. */
   release_locks?: ReleaseLocks;
@@ -2775,6 +2772,8 @@ export type Responses = {
 
 /** Runs an aborted saga again as its next try, with the same input and labels. */
 export type Restart = {
+  /** Restart it although a child and its parent may then do the same work in two runs. */
+  anyway?: boolean;
   /** Refuse the restart if the run has a caution, as a bulk restart would leave it out. */
   only_without_cautions?: boolean;
   /** Why; kept with the aborted run. */
@@ -2791,8 +2790,8 @@ export type Restarted = {
   cancelled?: Array<string>;
   /**
    * Why a bulk restart would leave this run out: `cancelled`, `refused`, `signalled`,
-   * `no_failed_step`, `has_parent`, `before_restore`, `announced`, `step_without_undo` or
-   * `resolved`.
+   * `no_failed_step`, `has_parent`, `child_twice`, `before_restore`, `announced`,
+   * `step_without_undo` or `resolved`.
    */
   cautions?: Array<string>;
   /** Whether this was a dry run: nothing has changed. */
@@ -2975,8 +2974,8 @@ export type SagaDefinition = {
   /** What the saga does, for people. */
   description?: string;
   /**
-   * Chooses the safe defaults of a year; the only edition is 2027. Without one, the defaults
-   * are those of the first release.
+   * Only 2027, which changes no default. The SDKs write it, because the functions of a saga
+   * without it get idempotency keys that are no UUIDs.
    */
   edition?: number;
   /**
@@ -3795,6 +3794,11 @@ export type Transaction = {
   joinable?: boolean;
   /** The labels, by their names. Only a `GET` returns them. */
   labels?: Record<string, string>;
+  /**
+   * If it has aborted and was not restarted: the later try of its gid that has committed, or
+   * else the newest. Only a `GET` returns it.
+   */
+  later_try?: string;
   /** The locks that the transaction holds now. */
   locks?: Array<string>;
   /** The outcome, as far as it is known. */
@@ -3841,11 +3845,6 @@ export type Transaction = {
   trace_id?: string;
   /** The branches that wait for a signal, a time or a reply now. */
   waiting?: Array<Waiting>;
-  /**
-   * The gid under which an operator has restarted this aborted run. That try may commit. Only a
-   * `GET` returns it.
-   */
-  later_try?: string;
 };
 
 /**
@@ -3993,6 +3992,8 @@ export type WorkerCall = {
   gid: string;
   /** The other headers that a service would get, such as `traceparent`. */
   headers: Record<string, string>;
+  /** The function's idempotency key, which is the same in all attempts and in the undo. */
+  key: string;
   /** Names this attempt in renewals and in its result. */
   lease: string;
   /** The saga's name. */
@@ -4005,8 +4006,6 @@ export type WorkerCall = {
   verb: string;
   /** Its version. */
   version: number;
-  /** The function's idempotency key, which is the same in all attempts and in the undo. */
-  key: string;
 };
 
 /** What a function has raised. */

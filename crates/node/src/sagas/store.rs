@@ -11,27 +11,28 @@
 
 mod call_rules;
 mod development;
+mod version;
 mod withdrawn;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     path::Path,
-    sync::{Arc, OnceLock, atomic::AtomicBool},
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
 use handfast_core::id::Cluster;
 use handfast_log::{Documents, LogError};
-use handfast_saga::{Schema, edition, limits};
+use handfast_saga::limits;
 use handfast_storage::{Collection, Directory, Part, Storage as _};
-use handfast_wire::{
-    Definition, Labels, SagaFinding, SagaLine, StoredDefinition, TransactionRequest,
-};
+use handfast_wire::{SagaLine, StoredDefinition};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::Value as Json;
 use tokio::{sync::Semaphore, time::timeout};
+
+pub(super) use self::version::StoredVersion;
+use self::version::VersionDocument;
 
 /// The maximum number of versions of all sagas together.
 pub const VERSIONS_MAX: usize = 1_000;
@@ -50,100 +51,8 @@ const RESTARTED: &str = ".restarted.json";
 /// The maximum wait for a turn in [`Sagas::aside`].
 const TURN: Duration = Duration::from_secs(5);
 
-/// A stored version.
-pub(super) struct StoredVersion {
-    /// The saga, as it was applied.
-    pub(super) saga: StoredDefinition,
-    /// The prefix of the route whose responses are marked, if an SDK has stored this version.
-    pub(super) marked_route: Option<String>,
-    /// Whether the idempotency keys of its runs are UUIDs.
-    pub(super) has_uuid_keys: bool,
-    /// The length of its document.
-    bytes: usize,
-    /// The number of parts of its schema.
-    parts: usize,
-    /// The schema, compiled for the first run.
-    schema: OnceLock<Result<Schema, SagaFinding>>,
-    /// Whether a run needs this version's number to get it.
-    is_withdrawn: AtomicBool,
-}
-
-impl StoredVersion {
-    /// Whether [`StoredVersion::begin`] takes no longer than reading the input.
-    pub(super) fn begins_quickly(&self, input: Option<&Json>) -> bool {
-        let Some(Ok(schema)) = self.schema.get() else { return false };
-        input.is_none_or(|input| schema.is_quick(input))
-    }
-
-    /// The transaction that runs the definition.
-    ///
-    /// # Errors
-    /// Why the input does not fit.
-    pub(super) fn begin(
-        &self,
-        gid: Option<String>,
-        input: Option<Json>,
-    ) -> Result<TransactionRequest, Vec<SagaFinding>> {
-        let definition = &self.saga.definition;
-        match self.schema.get_or_init(|| Schema::compile_stored(definition)) {
-            Ok(schema) => handfast_saga::definition::begin(definition, schema, gid, input),
-            Err(bad) => Err(vec![bad.clone()]),
-        }
-    }
-
-    /// After [`StoredVersion::begin`] has failed: the parts of the input that do not fit.
-    pub(super) fn field_errors(&self, input: Json) -> Option<Vec<handfast_wire::FieldError>> {
-        Some(self.schema.get()?.as_ref().ok()?.field_errors(input))
-    }
-
-    /// After [`StoredVersion::begin`]: the transaction for an input that does not get its defaults;
-    /// `None` if there are none, or if it needs them.
-    pub(super) fn begin_as_sent(
-        &self,
-        gid: Option<String>,
-        input: Json,
-    ) -> Option<TransactionRequest> {
-        let schema = self.schema.get()?.as_ref().ok().filter(|schema| schema.has_defaults())?;
-        handfast_saga::definition::begin_as_sent(&self.saga.definition, schema, gid, input).ok()
-    }
-}
-
 /// The versions of a saga.
 type Versions = BTreeMap<u32, Arc<StoredVersion>>;
-
-/// The document of a version. Earlier releases read it as a [`StoredDefinition`].
-#[derive(Serialize, Deserialize)]
-struct VersionDocument {
-    definition: Definition,
-    #[serde(default)]
-    findings: Vec<SagaFinding>,
-    applied_at_ms: u64,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    marked_route: Option<String>,
-    /// Those of the definition, in which an earlier release would refuse them.
-    #[serde(default, skip_serializing_if = "Labels::is_empty")]
-    labels: Labels,
-    /// Releases up to 0.6.0 did not write it, and gave such keys only with an `edition`.
-    #[serde(default)]
-    has_uuid_keys: bool,
-}
-
-impl VersionDocument {
-    fn into_kept(self, bytes: usize) -> Arc<StoredVersion> {
-        let Self { mut definition, findings, applied_at_ms, marked_route, labels, has_uuid_keys } =
-            self;
-        definition.labels = labels;
-        Arc::new(StoredVersion {
-            has_uuid_keys: has_uuid_keys || definition.edition.is_some(),
-            parts: handfast_saga::definition::parts(&definition),
-            saga: StoredDefinition::new(definition, findings, applied_at_ms),
-            marked_route,
-            bytes,
-            schema: OnceLock::new(),
-            is_withdrawn: AtomicBool::new(false),
-        })
-    }
-}
 
 /// The document of a deleted saga.
 #[derive(Serialize, Deserialize)]
@@ -336,17 +245,7 @@ impl Sagas {
             return Err(NotKept::VersionTaken);
         }
         let document = document_name(&saga);
-        let StoredDefinition { mut definition, findings, applied_at_ms, .. } = saga;
-        let labels = std::mem::take(&mut definition.labels);
-        let has_uuid_keys = edition::gets_uuid_keys(&definition);
-        let content = VersionDocument {
-            definition,
-            findings,
-            applied_at_ms,
-            marked_route,
-            labels,
-            has_uuid_keys,
-        };
+        let content = VersionDocument::new(saga, marked_route);
         let text = serde_json::to_string_pretty(&content).expect("text keys only");
         let saga = content.into_kept(text.len());
         self.check_room(&saga).map_err(NotKept::TooMuch)?;

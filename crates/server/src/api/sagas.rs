@@ -84,8 +84,8 @@ struct Which {
         ("name" = String, Path, description = "The saga's name, as in the definition."),
         ("Handfast-Marked-Route" = Option<String>, Header, description = "The prefix of a saga in \
             code. In all runs of a new version, only marked responses are results there."),
-        ("Handfast-Keys" = Option<String>, Header, description = "`node` if the functions take their \
-            keys from their calls. A stored version may then lack the definition's `edition`."),
+        ("Handfast-Keys" = Option<String>, Header, description = "`node` if the functions take \
+            their keys from their calls. A stored version may then lack the `edition`."),
     ),
     request_body = wire::Definition,
     responses(
@@ -272,8 +272,8 @@ async fn route_by_verb(
     post, path = "/v1/sagas/{name}:compare", operation_id = "compare_saga", tag = "sagas",
     params(
         ("name" = String, Path, description = "The saga's name."),
-        ("Handfast-Keys" = Option<String>, Header, description = "`node` if the functions take their \
-            keys from their calls. A stored version may then lack the definition's `edition`."),
+        ("Handfast-Keys" = Option<String>, Header, description = "`node` if the functions take \
+            their keys from their calls. A stored version may then lack the `edition`."),
     ),
     request_body = wire::Definition,
     responses(

@@ -236,7 +236,7 @@ async fn add(
         scope.check_name("gid", &gid)?;
     }
     let body = body::declared_json(request).await?;
-    let added = match (NewBranch::read(&body)?, &joined) {
+    Ok(match (NewBranch::read(&body)?, &joined) {
         (NewBranch::Branch(branch), None) => {
             branch_added(own.add(&gid, *branch, body::written(&body)?).await?)
         }
@@ -250,8 +250,7 @@ async fn add(
         (NewBranch::Session(branch), Some(joined)) => {
             session_added(joined.add_session(branch, &place).await?)
         }
-    };
-    Ok(added)
+    })
 }
 
 fn branch_added((is_added, known): (bool, wire::TransactionView)) -> Response {

@@ -9,9 +9,9 @@ use axum::{
     http::{HeaderValue, header},
     response::{IntoResponse, Response},
 };
+use handfast_client::wire::RawJson;
 use handfast_node::context::Permit as _;
 use handfast_participants::http::content::decompressed;
-use handfast_wire::RawJson;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::{
     Serialize,

@@ -65,6 +65,7 @@ type BarrierRow struct {
 type BeginKey struct {
 	Caller       string            `json:"caller,omitzero"`
 	Fingerprint  map[string]string `json:"fingerprint"`
+	FormerCaller string            `json:"former_caller,omitzero"`
 	IfUnknown    string            `json:"if_unknown,omitzero"`
 	Lease        int64             `json:"lease_ms,omitzero"`
 	Look         bool              `json:"look,omitzero"`
@@ -72,7 +73,6 @@ type BeginKey struct {
 	Retain       int64             `json:"retain_ms,omitzero"`
 	Wait         int64             `json:"wait_ms,omitzero"`
 	Worker       string            `json:"worker,omitzero"`
-	FormerCaller string            `json:"former_caller,omitzero"`
 }
 
 type BeginTransaction struct {
@@ -846,6 +846,7 @@ type Transaction struct {
 	Join         string                 `json:"join,omitzero"`
 	Joinable     bool                   `json:"joinable,omitzero"`
 	Labels       map[string]string      `json:"labels,omitempty"`
+	LaterTry     string                 `json:"later_try,omitzero"`
 	Locks        []string               `json:"locks,omitempty"`
 	Outcome      string                 `json:"outcome"`
 	Parent       string                 `json:"parent,omitzero"`
@@ -863,7 +864,6 @@ type Transaction struct {
 	Timeline     []TimelineEntry        `json:"timeline,omitempty"`
 	TraceID      string                 `json:"trace_id,omitzero"`
 	Waiting      []Waiting              `json:"waiting,omitempty"`
-	LaterTry     string                 `json:"later_try,omitzero"`
 }
 
 type TransactionLine struct {
@@ -911,13 +911,13 @@ type WorkerCall struct {
 	Branch  string            `json:"branch"`
 	GID     string            `json:"gid"`
 	Headers map[string]string `json:"headers"`
+	Key     string            `json:"key"`
 	Lease   string            `json:"lease"`
 	Saga    string            `json:"saga"`
 	Step    string            `json:"step"`
 	Timeout int64             `json:"timeout_ms"`
 	Verb    string            `json:"verb"`
 	Version int               `json:"version"`
-	Key     string            `json:"key"`
 }
 
 type WorkerException struct {

@@ -510,13 +510,13 @@ class WorkerCall(TypedDict):
     branch: str
     gid: str
     headers: dict[str, str]
+    key: str
     lease: str
     saga: str
     step: str
     timeout_ms: int
     verb: str
     version: int
-    key: str
 
 
 class WorkerException(TypedDict, total=False):
@@ -588,6 +588,7 @@ class EndedStepsQuery(TypedDict):
 class BeginKey(TypedDict, total=False):
     caller: str
     fingerprint: dict[str, str]
+    former_caller: str
     if_unknown: IfUnknown
     lease_ms: int
     look: bool
@@ -595,7 +596,6 @@ class BeginKey(TypedDict, total=False):
     retain_ms: int
     wait_ms: int
     worker: str
-    former_caller: str
 
 
 class RunSaga(TypedDict, total=False):
@@ -1372,6 +1372,7 @@ class Transaction(_Transaction, total=False):
     join: Ticket
     joinable: bool
     labels: dict[str, str]
+    later_try: str
     locks: list[str]
     parent: str
     past_no_return: bool
@@ -1387,7 +1388,6 @@ class Transaction(_Transaction, total=False):
     timeline: list[TimelineEntry]
     trace_id: str
     waiting: list[Waiting]
-    later_try: str
 
 
 class FlowList(TypedDict):
