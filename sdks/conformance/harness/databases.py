@@ -121,7 +121,6 @@ class Postgres(Database):
             CREATE USER {self.name}_serial PASSWORD 'secret' IN ROLE {app};
             ALTER USER {self.name}_serial SET default_transaction_isolation = serializable;
             ALTER USER {self.name}_serial SET role = {app};
-            ALTER USER {app} SET deadlock_timeout = '200ms';
             CREATE TABLE handfast_marker (
                 branch text PRIMARY KEY, gid text NOT NULL, at timestamptz NOT NULL DEFAULT now());
             GRANT SELECT, INSERT, DELETE ON handfast_marker TO {node};

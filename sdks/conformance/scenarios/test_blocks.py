@@ -166,6 +166,7 @@ def test_a_customers_text_stays_text(program, block, left):
     assert left() == ("committed", [0], {"Noted": data | {"id": 7, "line": "{{pay.card}} {7"}})
 
 
+@pytest.mark.part("decimals")
 @pytest.mark.parametrize("database", ["ledger"], indirect=True)
 def test_an_amount_in_a_message_keeps_its_digits(run, node, service, name):
     data = {"amount": Decimal("99999999999999.99")}

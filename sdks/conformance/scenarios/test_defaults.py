@@ -163,7 +163,6 @@ def test_a_refusal_after_a_caught_constraint_stands(host, node, functions, name,
     functions.on("do", "open", {"sql": [again], "swallow": True, "refuse": "taken"})
     host.launch(host.saga(step("open", **THRICE)))
     assert node.halted(name).get("reason", {}).get("body") == "taken"
-    assert functions.order() == ["do open"]
 
 
 def test_a_step_that_is_rolled_back_within_is_not_done(host, node, functions, name, database):

@@ -190,7 +190,7 @@ class TestSubscriptions:
         node = Node(tmp_path, {"service": f"service+{service.url}"})
         ship = call("ship", retry={"attempts": 1, "call_ms": PATIENCE * 1000})
         node.store(saga("ship", ship | {"do": "POST /ship/{{input.n}}"}))
-        self.subscribe(node, "orders")
+        self.subscribe(node, "orders", 'start = "start"')
         yield node
         node.kill()
 
@@ -223,7 +223,10 @@ class TestSubscriptions:
         self.append(node, "order-a", 1)
         node.ended(eventually(lambda: service.requests)[0].headers["handfast-transaction"])
         self.subscribe(node, "purchases")
+        eventually(lambda: node.http.get("/v1/groups/purchases").json().get("trouble"))
         self.subscribe(node, "purchases", 'start = "end"')
+        # The end is where the events end when its group is made.
+        eventually(lambda: node.http.get("/v1/groups").json()["groups"][1:])
         self.append(node, "order-a", 2)
         eventually(lambda: 2 in self.shipped(service))
         assert self.shipped(service) == [1, 2]

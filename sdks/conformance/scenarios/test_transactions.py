@@ -113,6 +113,7 @@ def test_a_decimal_keeps_its_digits(program, service):
     assert ended["outputs"]["a"]["price"] == Decimal("1234567890.12345678901234567891")
 
 
+@pytest.mark.part("decimals")
 def test_an_amount_in_a_request_reaches_the_service_with_its_digits(program, service, name):
     amount = Decimal("99999999999999.99")
     body = {"input": "{{input.amount}}", "body": amount}
