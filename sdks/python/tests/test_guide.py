@@ -91,6 +91,8 @@ def test_the_options_in_the_guide_s_tables(handfast_sagas):
     @saga.external(after=["seat", "parking"])
     def charge(): ...
 
+    for step in (seat, parking):
+        step.undo(lambda: None)
     saga.start_saga(child, {}, Template("post-{{gid}}"))
     test = handfast_sagas(child, saga)
     test.hf.start_saga(saga, gid="a")

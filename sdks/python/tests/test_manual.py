@@ -29,6 +29,7 @@ def test_text_and_templates(hf, recorder):
 
 
 def test_transactions_outbox_and_locks(hf, postgres, recorder, capsys):
+    postgres.run("CREATE TABLE audit (note text)")
     postgres.run("CREATE TABLE account (id text PRIMARY KEY, balance int)")
     postgres.run("INSERT INTO account VALUES ('ann', 100)")
     engine = sqlalchemy.create_engine(postgres.sqlalchemy(), poolclass=sqlalchemy.NullPool)

@@ -30,7 +30,7 @@ def test_a_queued_run_is_listed_shown_and_cancelled(hf):
 def test_a_queue_is_part_of_the_definition():
     queue = {"key": Template("{{input.tenant}}"), "concurrency": 5}
     plain = Saga("s", version=1).definition()
-    assert plain == {"name": "s", "version": 1, "branches": []}
+    assert plain == {"name": "s", "version": 1, "edition": 2027, "branches": []}
     sent = {"key": "{{input.tenant}}", "concurrency": 5}
     assert Saga("s", version=1, queue=queue).definition() == {**plain, "queue": sent}
 

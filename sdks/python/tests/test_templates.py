@@ -96,7 +96,9 @@ def test_a_template_is_refused_where_it_would_be_text(strict):
 def test_definitions_follow_the_option_unless_they_come_from_a_file(hf, strict, recorder):
     body = [Template("{{input.id}}"), "{{input.id}}"]
     event = {"stream": Template("s-{{input.id}}"), "type": "T", "tags": [literal("{{input.id}}")]}
-    branches = list(Branches().step("a", "shop", "POST /a", body=body).events("e", [event]))
+    branches = list(
+        Branches().step("a", "shop", "POST /a", body=body, compensation="easy").events("e", [event])
+    )
     with pytest.warns(TemplateWarning, match="stored as text"):
         strict.apply_saga({"name": "code", "version": 1, "branches": branches})
     strict.apply_saga({"name": "file", "version": 1, "branches": branches}, literal_strings=False)
@@ -114,7 +116,9 @@ class TestParameters:
     def test_sql_parameters_are_text_or_a_whole_template(self, strict, postgres):
         postgres.run("CREATE TABLE note (a text, b text)")
         insert = "INSERT INTO note VALUES ($1, $2)", ["{{input.id}}", Template("{{input.id}}")]
-        branches = Branches().step("a", "db", sql(*insert)).sql("b", "db", *insert)
+        branches = (
+            Branches().step("a", "db", sql(*insert), compensation="easy").sql("b", "db", *insert)
+        )
         strict.submit(branches, input={"id": "x"}, ack="applied")
         with pytest.warns(TemplateWarning):
             strict.apply_saga({"name": "s", "version": 1, "branches": list(branches)})

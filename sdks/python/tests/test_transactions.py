@@ -78,7 +78,7 @@ def test_a_branch_that_may_be_missing_forbids_the_commit(recorder):
         (lambda tx: tx.deliver("shop", "PUT/a"), BadRequest),
         (lambda tx: tx.step("a", "nowhere", "POST /a"), BadRequest),
         (lambda tx: tx.deliver("shop", "Placed", {"at": object()}), TypeError),
-        (lambda tx: tx.deliver("shop", "Placed", {"n": 2**64}), ValueError),
+        (lambda tx: tx.deliver("shop", "Placed", {"n": float("nan")}), ValueError),
         (lambda tx: tx.sql("a", "db", "SELECT $1", "text"), TypeError),
         (lambda tx: tx.join("db", object()), TypeError),
     ],

@@ -147,7 +147,7 @@ def test_work_that_cannot_be_recorded_fails(any_database):
         pass
 
     for work, error in [
-        (lambda db: db.rollback(), barrier.BarrierError),
+        (lambda db: db.rollback(), RuntimeError),
         (lambda db: "x" * barrier.ANSWER_BYTES_MAX, barrier.BarrierError),
         (lambda db: never_awaited(), TypeError),
     ]:

@@ -38,7 +38,7 @@ from test_called import has, serve_asgi, serve_wsgi
 import handfast.django
 import handfast.fastapi
 import handfast.flask
-from handfast import Aborted, AsyncHandfast, Handfast
+from handfast import Aborted, AsyncHandfast, Handfast, outside_transaction
 
 pytestmark = pytest.mark.filterwarnings("ignore:StreamingHttpResponse must consume")
 
@@ -180,11 +180,14 @@ def django_view(request, what, tx):
     connections["handlers"].cursor().execute("SELECT count(*) FROM item")
     if what == "hidden":
         connections["handlers"].cursor().execute("SELECT add_item(%s)", [tx.gid])
-    elif "stream" not in what:
+    elif what == "unjoined":
         write()
+    elif "stream" not in what:
+        with outside_transaction():
+            write()
     if what in ("missing", "fails"):
         raise http.Http404 if what == "missing" else KeyError
-    if what != "alone":
+    if what not in ("alone", "unjoined"):
         with contextlib.suppress(*[RuntimeError] * (what == "caught")):
             tx.join("db", "handlers")
     if "stream" not in what:
@@ -364,7 +367,7 @@ def test_postgres_aborts_for_an_exception_that_the_view_has_turned_into_a_succes
     assert not has(services, tx.gid)
 
 
-@pytest.mark.parametrize("what", ["early", "hidden", "caught", "fails"])
+@pytest.mark.parametrize("what", ["early", "hidden", "caught", "fails", "unjoined"])
 def test_postgres_keeps_no_write_of_an_atomic_request_before_its_join(services, tx, what):
     with pytest.raises(Aborted, match="`call1`"), tx:
         assert services.call(tx, django_service, what).is_error

@@ -62,7 +62,12 @@ def test_an_output_travels_as_its_json_with_one_warning(hf, saga, caplog, value,
     seen = []
     charge = saga.external(lambda: seen.append("charged") or value, name="charge", **ONCE)
     charge.undo(lambda: seen.append("refunded"))
-    saga.external(lambda charge: seen.append(charge), name="ship", only_if="charge != null")
+    saga.external(
+        lambda charge: seen.append(charge),
+        name="ship",
+        only_if="charge != null",
+        compensation="easy",
+    )
     saga.wait("never", require="false")
     with hf.worker(saga):
         for _ in range(2):

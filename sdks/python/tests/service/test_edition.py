@@ -69,7 +69,7 @@ def test_the_strings_of_a_stored_definition_are_templates(node, name):
     with Handfast(node.url) as hf:
         saga = hf.apply_saga({"name": name, "version": 1, "branches": [step]})["definition"]
         action = hf.flows.apply({"flow": name, **flow})["definition"]["on_overdue"]
-    assert saga["branches"][0]["do"] == step["do"]
+    assert saga["branches"][0]["do"]["call"] == step["do"]
     assert action["message"]["data"] == message["data"]
 
 

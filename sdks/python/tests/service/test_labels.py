@@ -114,7 +114,7 @@ def test_a_list_passes_empty_pages_and_fails_if_it_is_incomplete(recorder):
 def test_a_missing_next_try_is_unknown(recorder):
     first = 200, {"gid": "a", "outcome": "aborted", "restarted_as": "a:try2"}
     recorder.answer = lambda request: problem(404, "not_found") if "try2" in request.path else first
-    with Handfast(recorder.url) as hf, pytest.raises(Unknown, match="restarted as `a:try2`"):
+    with Handfast(recorder.url) as hf, pytest.raises(Unknown, match="tried again as `a:try2`"):
         hf.wait("a")
 
 

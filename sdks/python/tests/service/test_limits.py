@@ -123,7 +123,7 @@ def test_retry_later_takes_only_a_duration():
 
 
 def test_retrying_later_waits_uses_no_attempt_and_is_no_error(saga, db, caplog):
-    @saga.transaction(**ONCE)
+    @saga.transaction(**ONCE, compensation="easy")
     def book(db):
         db.execute("UPDATE card SET credit = credit - 1")
 
@@ -143,7 +143,7 @@ def test_retrying_later_waits_uses_no_attempt_and_is_no_error(saga, db, caplog):
 
 
 def test_a_step_that_is_put_off_beyond_its_time_is_undone(saga, db):
-    @saga.external(**ONCE)
+    @saga.external(**ONCE, on_exhausted="abort")
     def charge():
         raise RetryLater(1e30)
 
@@ -156,7 +156,7 @@ def test_a_step_that_is_put_off_beyond_its_time_is_undone(saga, db):
         test.hf.start_saga(saga, {}, "a")
         run = test.settle("a")
     assert (run["state"], run["reason"]["code"]) == ("aborted", "step_timeout")
-    assert test.calls == ["charge", "charge", "refund", "refund"]
+    assert test.calls == ["charge", "refund", "refund"]
 
 
 def test_a_group_of_tasks_that_all_ask_to_retry_waits_for_the_longest():

@@ -107,7 +107,7 @@ def test_start_up_names_a_missing_resource(database, handfast_sagas):
         new_saga(),
         handfast.Saga("b", version=1, resource="x"),
     )
-    saga.transaction(lambda: None, name="a")
+    saga.transaction(lambda: None, name="a", compensation="easy")
     saga.events("log", [{"stream": "s", "type": "T"}])
     other.transaction(lambda: None, name="a")
     steps, other_steps = (handfast.flask.Steps(database.connect, secret=False) for _ in range(2))

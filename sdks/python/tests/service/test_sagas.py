@@ -246,10 +246,24 @@ def test_a_later_version_reuses_a_step_and_start_up_explains(database, handfast_
 def test_the_role_write_recognises_every_spelling(database, tmp_path, postgres, recorder):
     defaults = {"retry": {"within": "10m", "cap": "1m"}, "responses": {"refused": [402]}}
     saga = new_saga(deadline=60, timeout="5s", locks=["a"], defaults=defaults, input=Payment)
-    saga.transaction(lambda: None, name="a", retry={"first": "1s"}, on_refusal="abort", after=[])
+    saga.transaction(
+        lambda: None,
+        name="a",
+        retry={"first": "1s"},
+        on_refusal="abort",
+        after=[],
+        compensation="easy",
+    )
     saga.step("b", "shop", {"call": "POST /b"}, undo="DELETE /b", absent_is_undone=False)
     poll = {"every": "5s", "within": 9, "responses": {"done": ["200", "body.ok"]}}
-    saga.step("c", "shop", "POST /c", body={"n": Decimal("1.10"), "x": None, "f": 0.1}, poll=poll)
+    saga.step(
+        "c",
+        "shop",
+        "POST /c",
+        body={"n": Decimal("1.10"), "x": None, "f": 0.1},
+        poll=poll,
+        compensation="none",
+    )
     saga.step("d", "db", sql("SELECT 1"), undo=sql("SELECT $1", [Template("{{gid}}")], rows=1))
     saga.wait("e", delay="1h30m", require={"that": "true"})
     saga.wait("f", signals=["x", "y"], within="1d", on_timeout="abort", only_if="true")

@@ -121,7 +121,7 @@ def test_a_normal_node_names_the_flag(hf):
 
 def recording_saga(version, type="Booked", **event):
     saga = Saga("record", version=version)
-    saga.external(lambda: 1, name="book")
+    saga.external(lambda: 1, name="book", compensation="easy")
     saga.events(
         "record", [NewEvent("bookings", type, {"gid": Template("{{gid}}")}, **event).wire()]
     )
@@ -129,15 +129,15 @@ def recording_saga(version, type="Booked", **event):
 
 
 def test_each_run_has_its_own_event_id_and_a_stored_one_still_registers(hf, caplog):
-    # Version 0.4.0 has stored the generated id as if it were given.
-    stored_id = str(uuid.uuid4())
-    hf.apply_saga(recording_saga(1, id=stored_id).definition())
+    # Version 0.4.0 has stored the generated id as if it were given. The node no longer takes a
+    # constant one for a new version.
+    hf.apply_saga(recording_saga(1, id=Template("stored-{{gid}}")).definition())
     old, new = recording_saga(1), recording_saga(2)
     with hf.worker(old, new):
-        for saga in (old, new, new):
-            ended(hf, hf.run_saga(saga).gid)
+        for saga, gid in [(old, "a"), (new, "b"), (new, "c")]:
+            ended(hf, hf.run_saga(saga, gid=gid).gid)
     ids = [event.id for event in hf.events.read()]
-    assert (ids[0], len({*ids})) == (stored_id, 3)
+    assert (ids[0], len({*ids})) == ("stored-a", 3)
     assert "`record@1` is stored with one event id" in caplog.text
     with pytest.raises(BadRequest, match=r"differs at `branches\.record\.events\.0\.type`"):
         hf.worker(recording_saga(1, "Changed")).start()

@@ -134,7 +134,9 @@ def echo(kind, seen):
         return input
 
     first.undo(lambda input, output: seen.extend([input, output]))
-    saga.transaction(lambda input, first: seen.extend([input, first]), name="second")
+    saga.transaction(
+        lambda input, first: seen.extend([input, first]), name="second", compensation="easy"
+    )
     saga.wait("never", require="second != null")
     return saga
 
@@ -262,19 +264,19 @@ def test_without_an_edition_conditions_see_that_a_step_without_output_has_run(se
 
     saga = Saga("optional", version=1, resource="shop")
     saga.transaction(declared, on_refusal="continue").undo(lambda output: seen.append(output))
-    saga.transaction(bare, only_if="true")
-    saga.transaction(bare, only_if="false", name="skipped")
-    saga.transaction(no_row, only_if="true")
-    saga.transaction(first_row, only_if="true")
-    saga.transaction(bare, name="always")
-    saga.transaction(declared, name="earlier")
-    saga.transaction(declared, name="sized")
-    saga.transaction(bare, on_refusal="continue", name="unasked")
+    saga.transaction(bare, only_if="true", compensation="easy")
+    saga.transaction(bare, only_if="false", name="skipped", compensation="easy")
+    saga.transaction(no_row, only_if="true", compensation="easy")
+    saga.transaction(first_row, only_if="true", compensation="easy")
+    saga.transaction(bare, name="always", compensation="easy")
+    saga.transaction(declared, name="earlier", compensation="easy")
+    saga.transaction(declared, name="sized", compensation="easy")
+    saga.transaction(bare, on_refusal="continue", name="unasked", compensation="easy")
     nulls = "skipped == null && no_row == null && always == null && !refused(unasked)"
     saga.wait("check", require=f"declared != null && null != outputs['bare'] && {nulls}")
     saga.wait("missing", require="first_row == null")
     saga.wait("empty", require="sized == {}")
-    saga.transaction(note)
+    saga.transaction(note, compensation="easy")
     saga.wait("end", require="input.commits")
     saga.after_abort(lambda: seen.append("sorry"), name="sorry", only_if="earlier != null")
     # The definition as an SDK of 0.6.0 stores it.

@@ -122,7 +122,7 @@ def test_a_killed_worker_loses_nothing_and_a_second_signal_cancels(tmp_path):
 
 def test_the_role_write_works_and_cancels_but_read_does_not(tmp_path):
     settings, saga = {}, Saga("order", version=1)
-    saga.external(lambda: None, name="first")
+    saga.external(lambda: None, name="first", compensation="easy")
     saga.wait("paid", signal="paid")
     for role in ("operate", "write", "read"):
         (tmp_path / role).touch(0o600)

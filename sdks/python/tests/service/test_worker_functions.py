@@ -69,7 +69,8 @@ def test_an_undo_waits_for_the_thread_of_a_cancelled_function(hf, way, provider)
         if way == "shield":
             return await asyncio.shield(asyncio.to_thread(provider.charge))
         if way == "anyio":
-            return await anyio.to_thread.run_sync(provider.charge)
+            # By default, anyio itself waits for the thread.
+            return await anyio.to_thread.run_sync(provider.charge, abandon_on_cancel=True)
         # The second job still waits for the pool's only thread, so it never runs.
         jobs = [asyncio.get_running_loop().run_in_executor(pool, provider.charge) for _ in range(2)]
         await asyncio.gather(*jobs)

@@ -84,8 +84,8 @@ def query(call):
     value = "pg_terminate_backend(pg_backend_pid())" if call.attempt == 1 else "1"
     connection.cursor().execute(f"SELECT {value}")
 
-saga.transaction(query, retry=retry)
-saga.external(query, name="external", retry=retry)
+saga.transaction(query, retry=retry, compensation="easy")
+saga.external(query, name="external", retry=retry, compensation="easy")
 
 @saga.external(retry=retry)
 async def awaited(call):
@@ -218,7 +218,7 @@ def test_the_probes_show_overdue_functions_and_a_stop(hf, saga):
     def statuses():
         return [http.get(f"http://{address}/{path}").status_code for path in ("livez", "readyz")]
 
-    saga.external(hang, name="overdue", timeout=0.1)
+    saga.external(hang, name="overdue", timeout=0.1, compensation="easy")
     saga.external(hang, name="slow")
     with socket.socket() as reserved, httpx.Client(trust_env=False, timeout=PATIENCE) as http:
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -355,8 +355,8 @@ def test_the_attempt_after_an_ended_connection_gets_a_new_one(hf, saga, name):
 
     work = debit if "async" in library else lambda db, call: finish(debit(db, call))
     retry = {"attempts": 2, "first_ms": 1}
-    steps = [saga.transaction(work, name="a", retry=retry)]
-    steps.append(saga.external(work, name="b", retry=retry))
+    steps = [saga.transaction(work, name="a", retry=retry, compensation="easy")]
+    steps.append(saga.external(work, name="b", retry=retry, compensation="easy"))
     if library == "async_session":
         saga.external(close_pool)
     with opened(kind, None) as database, contextlib.ExitStack() as stack:

@@ -72,18 +72,18 @@ def aborted(hf, saga, gid=None):
 def test_outputs_have_their_types(hf):
     saga, told = Saga("types", version=1, workers="team"), queue.Queue()
 
-    @saga.external
+    @saga.external(compensation="easy")
     def charge() -> Charge:
         return Charge(Decimal("12345678901234567890.10"))
 
-    @saga.external(for_each="[1, 2]")
+    @saga.external(for_each="[1, 2]", compensation="easy")
     async def parts(item: int, charge: Charge) -> Charge:
         return Charge(charge.amount + item)
 
-    @saga.external(only_if="false")
+    @saga.external(only_if="false", compensation="easy")
     def skipped() -> int: ...
 
-    @saga.external
+    @saga.external(compensation="easy")
     def nothing() -> None: ...
 
     saga.wait("paid", signal="paid")
@@ -124,7 +124,7 @@ def test_a_refusal_is_undone_and_an_undo_gets_its_output(hf, saga):
 
 def test_an_output_that_does_not_fit_is_refused_without_an_undo(hf, saga):
     undone = []
-    saga.external(lambda: "text", name="first")
+    saga.external(lambda: "text", name="first", compensation="easy")
 
     @saga.external
     def second(first: int): ...
@@ -147,18 +147,24 @@ def test_a_type_that_a_deployment_has_broken_cancels_no_run_that_pauses(hf):
 
     saga = Saga("broken-types", version=1, input=Order)
 
-    @saga.external(**ONCE)
+    @saga.external(**ONCE, compensation="easy")
     def first(input: Order) -> str:
         rejected.add("input")
         return input.name
 
-    @saga.external(**ONCE, only_if="first == 'output'")
+    @saga.external(**ONCE, only_if="first == 'output'", compensation="easy")
     def takes_output(first: int): ...
 
-    @saga.external(**ONCE, after=["first"], only_if="first == 'input'")
+    @saga.external(**ONCE, after=["first"], only_if="first == 'input'", compensation="easy")
     def takes_input(input: Order): ...
 
-    @saga.external(**ONCE, after=["first"], only_if="first == 'abort'", on_exhausted="abort")
+    @saga.external(
+        **ONCE,
+        after=["first"],
+        only_if="first == 'abort'",
+        on_exhausted="abort",
+        compensation="easy",
+    )
     def aborts(first: int): ...
 
     def run(name):
@@ -318,7 +324,9 @@ def test_a_function_that_returns_while_its_task_is_cancelled_is_done(hf, saga):
 
 
 def test_outputs_of_a_list_that_were_not_kept_are_not_none(hf, saga):
-    saga.external(lambda: "x" * 60_000, name="long", for_each=str([0] * 20), at_once=20)
+    saga.external(
+        lambda: "x" * 60_000, name="long", for_each=str([0] * 20), at_once=20, compensation="easy"
+    )
     with hf.worker(saga), pytest.raises(ValueError, match="too long to be kept"):
         hf.run_saga(saga).output("long")
 
@@ -353,7 +361,7 @@ def test_a_worker_full_of_settled_results_makes_no_long_poll(hf, saga, monkeypat
 def test_no_more_functions_run_than_the_concurrency(hf, saga):
     pairs, threads = threading.Barrier(2), set()
 
-    @saga.external(for_each="[1, 2, 3, 4, 5, 6]", at_once=6)
+    @saga.external(for_each="[1, 2, 3, 4, 5, 6]", at_once=6, compensation="easy")
     def meet():
         threads.add(threading.get_ident())
         pairs.wait(PATIENCE)
@@ -367,7 +375,7 @@ def test_no_more_functions_run_than_the_concurrency(hf, saga):
 async def test_an_asyncio_worker_uses_its_loop_and_a_new_context_for_each_call(node, saga):
     variable, loop = contextvars.ContextVar("variable", default=0), asyncio.get_running_loop()
 
-    @saga.external
+    @saga.external(compensation="easy")
     async def awaits() -> bool:
         variable.set(1)
         return asyncio.get_running_loop() is loop

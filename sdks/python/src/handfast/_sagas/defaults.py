@@ -15,7 +15,7 @@ Path = tuple[str | int, ...]
 _MISSING: Any = object()
 
 
-class VaryingDefault(_types.Misfit):
+class VaryingDefault(losses.Loss):
     """No later attempt can mend it, because the run has no value that all its steps share."""
 
 
