@@ -217,6 +217,36 @@ async fn a_data_directory_of_format_14_opens() {
     }
 }
 
+/// Neither saga has an edition, and `order` has a step that a new definition could not have.
+#[tokio::test]
+async fn open_runs_of_0_6_0_keep_their_keys_and_requests() {
+    let service = Service::start(|_| (200, json!({}))).await;
+    let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
+    let world = World::over(data_directory(&[("release-0.6.0/data", "data")]), &flags);
+    let sent: serde_json::Value =
+        serde_json::from_str(include_str!("data/release-0.6.0/calls.json")).unwrap();
+    ends(&world, "order-1", "committed").await;
+    let heard = service.heard().pop().unwrap();
+    assert_eq!(json!({ "key": heard.key, "body": heard.text }), sent["service"]["POST /ship"]);
+    let call = crate::workers::next_call(&world, "booking@1").await;
+    assert_eq!(json!({ "key": call["key"], "body": call["body"] }), sent["worker"]);
+
+    let start = |gid: &str| format!(r#"{{"gid":"{gid}","input":{{"amount":99999999999999.99}}}}"#);
+    let calls = service.calls().len();
+    assert_eq!(world.post("/v1/sagas/order:run", start("order-1")).await.status, 200);
+    assert_eq!(service.calls().len(), calls);
+
+    let mut order = world.get("/v1/sagas/order").await.body["definition"].take();
+    order["branches"][0]["limit"] = json!({ "concurrency": 3 });
+    assert_eq!(crate::sagas::apply(&world, &order).await.status, 200);
+    assert_eq!(world.post("/v1/sagas/order:run", start("order-2")).await.status, 200);
+    let heard = service.heard().pop().unwrap();
+    assert_eq!(heard.key, format!("{}/do", heard.branch));
+    assert_eq!(heard.text, r#"{"amount":99999999999999.99}"#);
+    order["version"] = json!(2);
+    assert_eq!(crate::sagas::apply(&world, &order).await.code(), "bad_saga");
+}
+
 /// The step `seat` has a limit, and `charge` is suspended.
 #[tokio::test]
 async fn limits_and_suspensions_of_their_first_format_open() {

@@ -1,7 +1,10 @@
 //! Sagas: kept durably, never changed, and run.
 
-mod editions;
+mod defaults;
+mod digits;
+mod faults;
 pub mod limits;
+mod long_waits;
 mod marks;
 mod outages;
 pub mod outbox;

@@ -275,9 +275,8 @@ async fn an_undo_waits_for_its_do_that_is_under_way_and_says_so() {
     assert!(shown["reason"].get("body").is_none(), "nothing was said: {shown:#}");
 }
 
-/// As the documents say; what services put out keeps all digits.
 #[tokio::test]
-async fn numbers_of_requests_are_whole_ones_of_64_bits_or_floats() {
+async fn numbers_of_requests_keep_their_digits_in_a_path() {
     let (world, service) = over(|_| (200, Json::Null)).await;
     let names = ["whole", "least", "price", "big", "text"];
     let path: String = names.iter().map(|name| format!("/{{{{input.{name}}}}}")).collect();
@@ -287,7 +286,7 @@ async fn numbers_of_requests_are_whole_ones_of_64_bits_or_floats() {
         "price": 1.10, "big": 12345678901234567890123.50, "text": "12345678901234567890123.50" }"#;
     let body = body.to_string().replacen('{', &format!("{{ {input}, "), 1);
     assert_eq!(world.post("/v1/transactions", body).await.status.as_u16(), 200);
-    let sent = "do PUT /18446744073709551615/-9223372036854775808/1.1/12345678901234568000000\
+    let sent = "do PUT /18446744073709551615/-9223372036854775808/1.10/12345678901234567890123.50\
                 /12345678901234567890123.50";
     assert_eq!(service.calls(), [sent]);
 }

@@ -4,6 +4,7 @@ mod failures;
 mod keys;
 mod leases;
 mod locks;
+mod long_outputs;
 mod refusals;
 mod sick;
 mod stops;
@@ -53,6 +54,16 @@ async fn first_of(world: &World, list: &str, mut fields: Json) -> Json {
         }
     };
     tokio::time::timeout(Duration::from_secs(120), polls).await.expect(list)
+}
+
+/// Waits for the next call of a saga, such as `order@1`.
+pub async fn next_call(world: &World, saga: &str) -> Json {
+    first_of(
+        world,
+        "calls",
+        json!({ "worker": saga.replace('@', "."), "sagas": [saga], "take": 1 }),
+    )
+    .await
 }
 
 /// Waits for the next call, which must be `VERB STEP`.

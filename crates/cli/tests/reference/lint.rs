@@ -19,7 +19,7 @@ fn listed(heading: &str) -> BTreeSet<String> {
 fn codes(files: &[(String, String)]) -> BTreeSet<String> {
     let (api, mut codes) = (read("docs/openapi.json"), BTreeSet::new());
     for (before, name, _) in files.iter().flat_map(|(_, code)| names(code)) {
-        let calls = ["error(", "warning(", "Fault::new("];
+        let calls = ["error(", "warning(", "refusal(", "Fault::new("];
         let is_given = calls.iter().any(|call| before.trim_end().ends_with(call));
         let is_other = || OTHERS.contains(&name) || api.contains(&format!("\"{name}\""));
         if is_given || name.contains('_') && !is_other() {
@@ -40,7 +40,10 @@ fn the_page_has_the_findings_of_sagas() {
     let is_lint = |(path, _): &(String, String)| path.starts_with("crates/saga/src/lint");
     let (warnings, errors): (Vec<_>, Vec<_>) =
         sources("crates/saga/src").into_iter().partition(is_lint);
-    assert_same(&listed("Saga warnings"), &codes(&warnings));
+    assert_same(
+        &(&listed("Saga warnings") | &listed("Errors of a new version")),
+        &codes(&warnings),
+    );
     let mut errors = codes(&errors);
     // The command line adds the first, and a `match` chooses the others.
     errors.extend(["unreadable", "cycle", "unreachable"].map(String::from));

@@ -1,6 +1,7 @@
 //! Restarts of aborted runs: at most one try commits, and callers hear of the newest.
 
 mod causes;
+mod children;
 mod objections;
 mod repairs;
 
@@ -36,6 +37,7 @@ fn repaired(_: &Heard) -> (u16, Json) {
 
 fn order(branches: Json) -> Json {
     json!({ "name": "order", "version": 1, "branches": branches,
+        "defaults": { "on_exhausted": "abort" },
         "labels": { "customer": "{{input.customer}}" } })
 }
 

@@ -14,7 +14,7 @@ use crate::{
     steps::step,
 };
 
-async fn start_with(world: &World, gid: &str, header: &str, parent: &str) -> Answer {
+pub(super) async fn start_with(world: &World, gid: &str, header: &str, parent: &str) -> Answer {
     let body = json!({ "gid": gid, "input": { "customer": "ann" } }).to_string();
     let request = Request::post("/v1/sagas/order:run").header(header, parent);
     let request = request.header("content-type", "application/json");

@@ -1,5 +1,6 @@
-//! Runs of a saga with an edition, and without.
+//! What a saga gets without any option, and how a stored version without an edition matches.
 
+use axum::{body::Body, http::Request};
 use serde_json::{Value as Json, json};
 
 use super::apply;
@@ -23,7 +24,7 @@ fn is_uuid(key: &str) -> bool {
 }
 
 #[tokio::test]
-async fn a_run_pauses_and_has_uuid_keys_only_if_its_own_version_has_the_edition() {
+async fn a_run_pauses_and_has_uuid_keys_without_an_edition() {
     let service = Service::start(|heard| match heard.call == "POST /ship" {
         true => (500, json!("a bug")),
         false => (200, Json::Null),
@@ -31,16 +32,12 @@ async fn a_run_pauses_and_has_uuid_keys_only_if_its_own_version_has_the_edition(
     .await;
     let world = World::new(&[("resources.svc.url", &service.url)]);
     assert_eq!(apply(&world, &order(1, None)).await.status, 200);
-    assert_eq!(apply(&world, &order(1, Some(2027))).await.status, 409);
-    assert_eq!(apply(&world, &order(2, Some(2026))).await.status, 422);
-    assert_eq!(apply(&world, &order(2, Some(2027))).await.body["definition"]["edition"], 2027);
+    assert_eq!(apply(&world, &order(1, Some(2027))).await.status, 200);
+    assert_eq!(apply(&world, &order(1, Some(2026))).await.status, 422);
+    let world = world.restart().await;
     let keys = |gid: &str| {
         Vec::from_iter(service.heard().into_iter().filter(|it| it.gid == gid).map(|it| it.key))
     };
-
-    world.post("/v1/sagas/order:run", json!({ "gid": "old", "version": 1 })).await;
-    shows(&world, "old", |run| run["state"] == "aborted").await;
-    assert!(keys("old")[0].ends_with("/do") && !keys("old").iter().any(|key| is_uuid(key)));
 
     world.post("/v1/sagas/order:run", json!({ "gid": "new" })).await;
     let paused = shows(&world, "new", |run| run["stuck"] == true).await;
@@ -61,7 +58,7 @@ async fn explicit_forms_escape_a_quote_and_order_texts_that_look_like_amounts() 
     let service = Service::start(|_| (200, Json::Null)).await;
     let world = World::new(&[("resources.svc.url", &service.url)]);
     let saga = |filter: &str| {
-        json!({ "name": "order", "version": 1, "edition": 2027, "branches": [
+        json!({ "name": "order", "version": 1, "branches": [
             { "name": "find", "resource": "svc", "kind": "step",
                 "if": "string(input.a) < string(input.b)",
                 "do": format!("GET /people?$filter=name%20eq%20{filter}") }] })
@@ -83,8 +80,7 @@ async fn a_condition_in_a_resources_settings_needs_the_undos_own_done() {
     let service = Service::start(|_| (200, Json::Null)).await;
     let done = ("resources.svc.responses.done", "body.status == 'paid'");
     let world = World::new(&[("resources.svc.url", &service.url), done]);
-    assert_eq!(apply(&world, &order(1, None)).await.status, 200);
-    let mut saga = order(2, Some(2027));
+    let mut saga = order(1, None);
     let refused = apply(&world, &saga).await;
     assert!(
         refused.status == 422 && refused.body.to_string().contains("no `done`"),
@@ -93,4 +89,54 @@ async fn a_condition_in_a_resources_settings_needs_the_undos_own_done() {
     );
     saga["branches"][0]["undo"] = json!({ "call": "POST /refund", "responses": { "done": [200] } });
     assert_eq!(apply(&world, &saga).await.status, 200);
+}
+
+#[tokio::test]
+async fn a_step_that_nothing_undoes_is_refused_until_it_says_so() {
+    let service = Service::start(|_| (200, Json::Null)).await;
+    let world = World::new(&[("resources.svc.url", &service.url)]);
+    let mut saga = order(1, None);
+    saga["branches"][0].as_object_mut().unwrap().remove("undo");
+    let refused = apply(&world, &saga).await;
+    assert_eq!((refused.code(), &refused.body["branch"]), ("bad_saga", &json!("charge")));
+    assert!(refused.body["detail"].as_str().unwrap().contains("`compensation: none`"));
+    saga["branches"][0]["compensation"] = json!("none");
+    assert_eq!(apply(&world, &saga).await.body["findings"][0]["code"], "no_undo");
+}
+
+/// An SDK of 0.6.0 computes its keys from its own source, so it must not match the other kind.
+#[tokio::test]
+async fn functions_match_a_version_without_an_edition_only_if_they_take_their_keys_from_calls() {
+    let world = World::new(&[]);
+    let booking = |version: u32, edition: Option<u16>| {
+        let pay = json!({ "name": "pay", "resource": "workers", "kind": "step",
+            "do": format!("RUN /booking/{version}/pay") });
+        let mut saga = json!({ "name": "booking", "version": version, "branches": [pay] });
+        saga.as_object_mut().unwrap().extend(edition.map(|year| ("edition".into(), year.into())));
+        saga
+    };
+    assert_eq!(apply(&world, &booking(1, None)).await.status, 200);
+    assert_eq!(apply(&world, &booking(2, Some(2027))).await.status, 200);
+    for (saga, keys, status) in [
+        (booking(1, Some(2027)), "node", 200),
+        (booking(1, Some(2027)), "", 409),
+        (booking(1, None), "", 200),
+        (booking(2, None), "", 409),
+        (booking(2, None), "node", 409),
+    ] {
+        for request in
+            [Request::put("/v1/sagas/booking"), Request::post("/v1/sagas/booking:compare")]
+        {
+            let request = request.header("content-type", "application/json");
+            let request = request.header("handfast-keys", keys).body(Body::from(saga.to_string()));
+            assert_eq!(world.send(request.unwrap()).await.status, status, "{keys} {saga}");
+        }
+    }
+    for (version, has_uuid) in [(1, false), (2, true)] {
+        let run = json!({ "gid": format!("b{version}"), "version": version, "wait": "none" });
+        world.post("/v1/sagas/booking:run", run).await;
+        let call = crate::workers::next_call(&world, &format!("booking@{version}")).await;
+        let (key, branch) = (call["key"].as_str().unwrap(), call["branch"].as_str().unwrap());
+        assert_eq!((is_uuid(key), key == format!("b{version}/{branch}")), (has_uuid, !has_uuid));
+    }
 }

@@ -1,4 +1,4 @@
-//! What a definition's edition changes, each with and without it.
+//! What a definition gets, and what is refused, without any option.
 
 use handfast_saga::{definition::lint, pausing_steps};
 use handfast_wire::{Definition, FindingLevel};
@@ -24,10 +24,8 @@ fn errors(head: &str, fields: &str) -> Vec<String> {
     errors.map(|it| format!("{}: {}", it.code, it.message)).collect()
 }
 
-const EDITION: &str = "edition: 2027";
-
 #[test]
-fn each_guessed_form_is_an_error_only_with_the_edition_and_its_cure_is_none() {
+fn each_guessed_form_is_an_error_and_its_cure_is_none() {
     let body = |body: &str| format!("do: {{call: POST /, body: {body}}}");
     let rule = |rule: &str| format!("do: POST /, responses: {{refused: [\"{rule}\"]}}");
     let undone = |undo: &str| {
@@ -81,11 +79,9 @@ fn each_guessed_form_is_an_error_only_with_the_edition_and_its_cure_is_none() {
         ),
         ("step_compared_with_null", when("a == null"), when("refused(a) == ran(a)")),
     ] {
-        assert_eq!(errors("", &guessed), [""; 0], "{guessed}");
-        let found = errors(EDITION, &guessed);
+        let found = errors("", &guessed);
         assert!(matches!(&found[..], [only] if only.starts_with(code)), "{guessed}: {found:?}");
-        assert!(found[0].contains("; with an `edition`, "), "{found:?}");
-        assert_eq!(errors(EDITION, &explicit), [""; 0], "{explicit}");
+        assert_eq!(errors("", &explicit), [""; 0], "{explicit}");
     }
 }
 
@@ -120,34 +116,33 @@ fn only_a_value_within_single_quotes_is_named_and_no_apostrophe() {
 fn brackets_in_a_text_for_people_and_joined_lists_need_no_explicit_form() {
     for text in ["[{{input.x}}] Order {{input.n}} [shop]", "[1] {{input.x}}"] {
         let fields = format!("do: {{call: POST /, body: {{text: '{text}'}}}}");
-        assert_eq!(errors(EDITION, &fields), [""; 0], "{text}");
+        assert_eq!(errors("", &fields), [""; 0], "{text}");
     }
-    assert_eq!(errors(EDITION, "do: 'GET /{{item}}', for_each: a.new + a.old"), [""; 0]);
+    assert_eq!(errors("", "do: 'GET /{{item}}', for_each: a.new + a.old"), [""; 0]);
 }
 
 #[test]
-fn steps_pause_with_the_edition_unless_they_say_otherwise() {
+fn steps_pause_unless_they_say_otherwise() {
     let pausing =
         |head: &str, own: &str| pausing_steps(&definition(head, &format!("do: GET /{own}")));
-    assert_eq!(pausing("", ""), [0; 0]);
-    assert_eq!(pausing(EDITION, ""), [0, 1]);
-    assert_eq!(pausing(EDITION, ", on_exhausted: abort"), [0]);
-    assert_eq!(pausing("edition: 2027\ndefaults: {on_exhausted: abort}", ""), [0; 0]);
+    assert_eq!(pausing("", ""), [0, 1]);
+    assert_eq!(pausing("", ", on_exhausted: abort"), [0]);
+    assert_eq!(pausing("defaults: {on_exhausted: abort}", ""), [0; 0]);
 }
 
 #[test]
-fn with_the_edition_a_deadline_excuses_the_locks_of_a_pause() {
-    let warns = |head: &str, has_deadline: bool| {
-        let mut definition = definition(&format!("{head}\nlocks: [seat]"), "do: GET /");
+fn a_deadline_excuses_the_locks_of_a_pause() {
+    let warns = |has_deadline: bool| {
+        let mut definition = definition("locks: [seat]", "do: GET /");
         definition.deadline = definition.deadline.take().filter(|_| has_deadline);
         lint(&definition).iter().any(|it| it.code == "pause_holds_locks")
     };
-    assert!(warns("defaults: {on_exhausted: pause}", true) && warns(EDITION, false));
-    assert!(!warns(EDITION, true));
+    assert!(warns(false) && !warns(true));
 }
 
 #[test]
 fn an_unknown_edition_is_refused() {
     let found = errors("edition: 2026", "do: GET /");
-    assert!(found[0].starts_with("bad_edition") && found[0].contains("edition: 2027"), "{found:?}");
+    assert!(found[0].starts_with("bad_edition"), "{found:?}");
+    assert_eq!(errors("edition: 2027", "do: GET /"), [""; 0]);
 }
