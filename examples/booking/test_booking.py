@@ -243,8 +243,13 @@ def test_a_repeated_request_books_once(stage):
     other_seat = stage.post(request.id, json={**request.body(), "seat": "A2"})
     assert (other_seat.status_code, other_seat.json()["code"]) == (422, "key_reused")
 
-    # Another caller has other keys, so the handler runs again, as it does after a crash.
-    assert "Idempotency-Replayed" not in stage.book(request, {"Cookie": "a=b"}).headers
+    # The office has no logins, so a new cookie makes no new caller.
+    assert stage.book(request, {"Cookie": "a=b"}).headers["Idempotency-Replayed"] == "true"
+
+    # In capitals, the id is another key, so the handler runs again, as it does after a crash.
+    again = stage.post(request.id.upper(), json=request.body())
+    assert (again.status_code, again.json()) == (202, {"id": request.id})
+    assert "Idempotency-Replayed" not in again.headers
 
     assert stage.outcome(request) == "confirmed"
     assert stage.get("application", f"/bookings/{request.id}").json() == {
