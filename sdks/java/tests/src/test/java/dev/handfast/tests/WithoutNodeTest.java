@@ -51,7 +51,7 @@ class WithoutNodeTest {
 
   record Letter(String to) {}
 
-  private final Handfast hf = builder().startWithoutNode(true).failFast(true).build();
+  private final Handfast hf = builder().failFast(true).build();
 
   private static Handfast.Builder builder() {
     return Handfast.builder(node.url()).token("").timeout(LONG);
@@ -134,9 +134,9 @@ class WithoutNodeTest {
   }
 
   @Test
-  void aStartThrowsByDefaultAndAWaitingOneCanBeClosed() {
+  void aStartThrowsOnRequestAndAWaitingOneCanBeClosed() {
     node.kill();
-    Handfast plain = builder().timeout(Duration.ZERO).build();
+    Handfast plain = builder().timeout(Duration.ZERO).startWithoutNode(false).build();
     assertThrows(UnreachableException.class, Worker.of(plain, saga("never", "send"))::start);
     Worker.of(hf, saga("never", "send")).start().close();
     GroupWorker.of(hf, ConsumerGroup.existing("never"), event -> {}).start().close();

@@ -1,6 +1,7 @@
 package dev.handfast.tests
 
 import dev.handfast.AbortedException
+import dev.handfast.OnExhausted
 import dev.handfast.SagaRun
 import dev.handfast.jackson.Jackson3Codec
 import dev.handfast.saga.Saga
@@ -32,7 +33,7 @@ class KotlinTest {
         saga
             .external("charge", Order::class.java) { provider.charge(it.input(), it.key()) }
             .undo { call -> provider.refund(call.key()) }
-    node.worker(saga)
+    node.worker(saga.onExhausted(OnExhausted.ABORT))
     val hf = node.client()
 
     val order = Order("visa", BigDecimal("19.90"), coupon = null, count = 2)

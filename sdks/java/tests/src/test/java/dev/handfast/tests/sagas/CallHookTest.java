@@ -9,6 +9,7 @@ import dev.handfast.AbortedException;
 import dev.handfast.Branch;
 import dev.handfast.Call;
 import dev.handfast.Handfast;
+import dev.handfast.OnExhausted;
 import dev.handfast.Request;
 import dev.handfast.saga.Saga;
 import dev.handfast.saga.SagaHandler;
@@ -107,7 +108,7 @@ class CallHookTest {
 
   @Test
   void withoutNextTheAttemptFails() {
-    Saga<Job> saga = Saga.of(name, 1, Job.class);
+    Saga<Job> saga = Saga.of(name, 1, Job.class).onExhausted(OnExhausted.ABORT);
     saga.external("hold", call -> {}).with(WorkerTestBase::once);
     CallHook refusing =
         (call, next) -> {

@@ -56,7 +56,7 @@ class DroppedWorkTest extends WorkerTestBase {
 
   @Test
   void aFunctionCanWaitForAFutureOrLeaveItInABlock() {
-    saga.external("waits", call -> sendAsync(call).join());
+    saga.external("waits", call -> sendAsync(call).join()).with(WorkerTestBase::easy);
     saga.external(
         "leaves",
         call -> {

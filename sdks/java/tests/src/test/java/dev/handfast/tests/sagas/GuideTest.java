@@ -93,8 +93,13 @@ class GuideTest {
     child.external("post", call -> {});
     Saga<Seat> saga = Saga.of("evening", 1, Seat.class);
     Retry retry = Retry.create().attempts(8).within(ofHours(1)).first(ofSeconds(2));
-    saga.external("seat", call -> {}).with(step -> step.retry(retry.cap(ofMinutes(1))));
-    saga.external("parking", call -> {}).timeout(ofMinutes(1)).with(step -> step.after());
+    saga.external("seat", call -> {})
+        .undo(call -> {})
+        .with(step -> step.retry(retry.cap(ofMinutes(1))));
+    saga.external("parking", call -> {})
+        .undo(call -> {})
+        .timeout(ofMinutes(1))
+        .with(step -> step.after());
     saga.external("charge", call -> {}).with(step -> step.after("seat", "parking"));
     SagaRun run = SagaRun.of("post-tickets").gid(Template.of("post-{{gid}}"));
     saga.add(Branch.start("post", run.input(Map.of("id", "A1"))));

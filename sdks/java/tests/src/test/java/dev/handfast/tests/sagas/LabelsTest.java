@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import dev.handfast.AbortedException;
 import dev.handfast.Branch;
 import dev.handfast.Handfast;
+import dev.handfast.OnExhausted;
 import dev.handfast.Request;
 import dev.handfast.Retry;
 import dev.handfast.RunFilter;
@@ -62,7 +63,10 @@ class LabelsTest {
 
   /** The first try aborts, and the second waits for a signal. */
   private ExternalStep<Booking, Integer> declare(Saga<Booking> booking) throws SQLException {
-    booking.label("customer", Template.of("{{input.customer}}")).label("note", "{{gid}}");
+    booking
+        .label("customer", Template.of("{{input.customer}}"))
+        .label("note", "{{gid}}")
+        .onExhausted(OnExhausted.ABORT);
     Database database = Database.of(Stage.postgres().pool());
     var charge =
         booking.external(

@@ -155,7 +155,7 @@ class LimitsTest extends WorkerTestBase {
   }
 
   private Saga<Job> sagaOnRoute() {
-    return Saga.of(name, 1, "shop", Job.class).prefix("/" + name);
+    return Saga.of(name, 1, "shop", Job.class).prefix("/" + name).onExhausted(OnExhausted.ABORT);
   }
 
   private void serve(Saga<Job> declared) {

@@ -9,6 +9,7 @@ import dev.handfast.AbortedException;
 import dev.handfast.Branch;
 import dev.handfast.Call;
 import dev.handfast.Handfast;
+import dev.handfast.OnExhausted;
 import dev.handfast.ProblemException;
 import dev.handfast.Retry;
 import dev.handfast.SagaRun;
@@ -84,7 +85,7 @@ class SagaTest {
   }
 
   private <I> Saga<I> saga(Class<I> input) {
-    return Saga.of(name, 1, "shop", input).prefix("/" + name);
+    return Saga.of(name, 1, "shop", input).prefix("/" + name).onExhausted(OnExhausted.ABORT);
   }
 
   private void deploy(Service service, Saga<?> saga) {
@@ -98,11 +99,13 @@ class SagaTest {
     var names = PropertyNamingStrategies.SNAKE_CASE;
     var codec = new Jackson3Codec(JsonMapper.builder().propertyNamingStrategy(names).build());
     Saga<Everything> saga = saga(Everything.class).locks(Template.of("n/{{input.serialNumber}}"));
-    saga.transaction("a", database, (db, call) -> seen.add(call.input()));
+    saga.transaction("a", database, (db, call) -> seen.add(call.input()))
+        .with(WorkerTestBase::easy);
     var parts =
         saga.transaction(
                 "b", BigDecimal.class, database, (db, call) -> call.item(Part.class).unitPrice())
-            .with(branch -> branch.forEach("input.parts"));
+            .with(branch -> branch.forEach("input.parts"))
+            .with(WorkerTestBase::easy);
     saga.transaction("c", database, (db, call) -> seen.add(call.outputs(parts))).needs(parts);
     deploy(Stage.SERVICE.withJson(codec), saga);
 
@@ -140,7 +143,8 @@ class SagaTest {
   @Test
   void aValueThatOnlyJavaRefusesAbortsTheRun() {
     Saga<Count> saga = saga(Count.class);
-    saga.transaction("a", database, (db, call) -> seen.add(call.input()));
+    saga.transaction("a", database, (db, call) -> seen.add(call.input()))
+        .with(WorkerTestBase::easy);
     deploy(Stage.SERVICE, saga);
     for (long count : List.of(-1L, 1L << 32)) {
       SagaRun run = SagaRun.of(name).input(Map.of("count", count));
@@ -178,9 +182,11 @@ class SagaTest {
     Saga<Count> saga = saga(Count.class);
     var skipped =
         saga.external("a.b", String.class, database, call -> "a")
-            .with(branch -> branch.onlyIf("input.count > 1"));
+            .with(branch -> branch.onlyIf("input.count > 1"))
+            .with(WorkerTestBase::easy);
     saga.transaction("b", database, (db, call) -> seen.add(call.findOutput(skipped)))
-        .needs(skipped);
+        .needs(skipped)
+        .with(WorkerTestBase::easy);
     saga.transaction("c", database, (db, call) -> seen.add(call.output(skipped))).needs(skipped);
     deploy(Stage.SERVICE, saga);
     var aborted =

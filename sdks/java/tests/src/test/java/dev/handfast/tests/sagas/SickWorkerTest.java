@@ -83,8 +83,11 @@ class SickWorkerTest extends WorkerTestBase {
     var first =
         ruled
             .external("first", Ruled.class, call -> new Ruled("output"))
-            .with(WorkerTestBase::once);
-    ruled.external("deploy", call -> Ruled.broken = call.gid().substring(name.length()));
+            .with(WorkerTestBase::once)
+            .with(WorkerTestBase::easy);
+    ruled
+        .external("deploy", call -> Ruled.broken = call.gid().substring(name.length()))
+        .with(WorkerTestBase::easy);
     var last = ruled.external("last", call -> call.output(first)).with(WorkerTestBase::once);
     last.needs(first);
     if (ofLastStep == OnExhausted.ABORT) {
@@ -103,8 +106,10 @@ class SickWorkerTest extends WorkerTestBase {
         Run.of(hf, name + part).cancel();
       }
     }
-    // No function has accepted this input, so the fault is the caller's.
-    assertHas(assertThrows(AbortedException.class, () -> hf.runSaga(run.gid(name))), "bad_input");
+    // The first function fails too, although no other has accepted this input.
+    assertEquals(
+        "first", assertThrows(PausedException.class, () -> hf.runSaga(run.gid(name))).step());
+    Run.of(hf, name).cancel();
   }
 
   @Test
@@ -185,7 +190,8 @@ class SickWorkerTest extends WorkerTestBase {
                   }
                 }
               })
-          .with(branch -> branch.retry(Retry.create().attempts(2)));
+          .with(branch -> branch.retry(Retry.create().attempts(2)))
+          .with(WorkerTestBase::easy);
     }
     node.worker(saga);
     submit();

@@ -131,13 +131,16 @@ class TypedValuesTest {
   @Test
   void randomValuesArriveUnchanged() {
     Saga<Order> saga = saga(Order.class);
-    var first = saga.transaction("first", Order.class, database, (db, call) -> call.input());
+    var first =
+        saga.transaction("first", Order.class, database, (db, call) -> call.input())
+            .with(WorkerTestBase::easy);
     saga.transaction(
             "second",
             database,
             (db, call) -> seen.addAll(List.of(call.input(), call.output(first))))
-        .needs(first);
-    saga.add(Branch.waiting("nothing").require("second == null"));
+        .needs(first)
+        .with(WorkerTestBase::easy);
+    saga.add(Branch.waiting("nothing").require("json(second) == json(null)"));
     deploy(saga);
     Random dice = new Random(72);
     for (int round = 0; round < 12; round++) {
@@ -151,7 +154,8 @@ class TypedValuesTest {
   @Test
   void aRunHasOneValueForEachDefault() {
     Saga<Booking> saga = saga(Booking.class);
-    saga.transaction("a", database, (db, call) -> seen.add(call.input().guest().token));
+    saga.transaction("a", database, (db, call) -> seen.add(call.input().guest().token))
+        .with(WorkerTestBase::easy);
     saga.transaction("b", database, (db, call) -> seen.add(call.input().id()));
     deploy(saga);
     Map<String, Object> guest = Map.of("token", new UUID(1, 2));
@@ -173,10 +177,12 @@ class TypedValuesTest {
   void aStepWithoutOutputDiffersFromASkippedOne() {
     Saga<Approved> saga = saga(Approved.class);
     saga.transaction("gift", database, (db, call) -> seen.add("gift"))
-        .with(branch -> branch.onlyIf("true"));
+        .with(branch -> branch.onlyIf("true"))
+        .with(WorkerTestBase::easy);
     saga.transaction("skipped", database, (db, call) -> seen.add("skipped"))
-        .with(branch -> branch.onlyIf("false"));
-    saga.add(Branch.waiting("check").require("gift != null && skipped == null"));
+        .with(branch -> branch.onlyIf("false"))
+        .with(WorkerTestBase::easy);
+    saga.add(Branch.waiting("check").require("ran(gift) && !ran(skipped)"));
     deploy(saga);
     saga.run(client, name, new Approved(BigDecimal.ONE));
     assertEquals(List.of("gift"), seen);
@@ -185,10 +191,10 @@ class TypedValuesTest {
   @Test
   void aFunctionAfterAnAbortSeesThatAStepWithoutOutputHasRun() {
     Saga<Approved> saga = saga(Approved.class);
-    saga.transaction("card", database, (db, call) -> seen.add("card"));
+    saga.transaction("card", database, (db, call) -> seen.add("card")).with(WorkerTestBase::easy);
     saga.add(Branch.waiting("never").require("false"));
     saga.afterAbort("sorry", database, (db, call) -> seen.add("sorry"))
-        .with(branch -> branch.onlyIf("card != null"));
+        .with(branch -> branch.onlyIf("ran(card)"));
     deploy(saga);
     assertThrows(
         AbortedException.class, () -> saga.run(client, name, new Approved(BigDecimal.ONE)));
@@ -277,7 +283,8 @@ class TypedValuesTest {
     Saga<Approved> saga = saga(Approved.class);
     var invoice =
         saga.transaction("a", Invoice.class, database, (db, call) -> line.invoice)
-            .with(branch -> branch.retry(Retry.create().attempts(3)));
+            .with(branch -> branch.retry(Retry.create().attempts(3)))
+            .with(WorkerTestBase::easy);
     saga.transaction("b", database, (db, call) -> seen.add(call.output(invoice).getCurrency()))
         .needs(invoice);
     deploy(saga);

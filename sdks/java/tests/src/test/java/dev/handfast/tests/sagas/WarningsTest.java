@@ -25,6 +25,7 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
 
 /** Programs that may be correct run, and what is doubtful in them is logged. */
 class WarningsTest extends WorkerTestBase {
@@ -77,14 +78,16 @@ class WarningsTest extends WorkerTestBase {
 
   private <O> ExternalStep<Job, O> card(Class<O> type, O output) {
     return saga.external("card", type, call -> charge(output))
-        .with(branch -> branch.retry(Retry.create().attempts(2)));
+        .with(branch -> easy(branch).retry(Retry.create().attempts(2)));
   }
 
   @Test
   void anOutputTravelsAsItsJsonWithOneWarningForAllRuns() {
     var card = card(Receipt.class, new Receipt("ch_1", "secret"));
     card.undo((call, output) -> seen.add(output.orElse(null)));
-    saga.external("ship", call -> seen.add(call.output(card))).needs(card);
+    saga.external("ship", call -> seen.add(call.output(card)))
+        .needs(card)
+        .with(WorkerTestBase::easy);
     saga.add(Branch.waiting("check").require("size(input.items) == 0"));
     abort();
     Receipt arrived = new Receipt("ch_1", null);
@@ -162,17 +165,13 @@ class WarningsTest extends WorkerTestBase {
   }
 
   @Test
-  void aStepWithoutAnOutputThatIsComparedWithNullStartsNoFallback() {
-    startWithFallback(card(Void.class, null), "card == null");
-    assertEquals(1, warningsWith("may return nothing", "`refused(card)`", "`ran(card)`"));
-    submit().await();
-    assertEquals(List.of("card"), seen);
-  }
-
-  @Test
   void aStepWithAnOutputTypeMayReturnNullToo() {
-    startWithFallback(card(Map.class, null), "null == outputs['card']");
-    assertEquals(1, warningsWith("may return nothing", "`refused(card)`", "`ran(card)`"));
+    Executable start = () -> startWithFallback(card(Map.class, null), "null == outputs['card']");
+    assertHas(
+        assertThrows(IllegalArgumentException.class, start),
+        "may return nothing",
+        "`refused(card)`",
+        "`ran(card)`");
   }
 
   @Test
@@ -185,7 +184,8 @@ class WarningsTest extends WorkerTestBase {
 
   @Test
   void eachFindingIsLoggedWhenASagaIsStored() {
-    Stream.of("card", "stock", "ship").forEach(step -> saga.external(step, call -> {}));
+    Stream.of("card", "stock", "ship")
+        .forEach(step -> saga.external(step, call -> {}).with(it -> it.compensation("none")));
     node.worker(saga);
     assertEquals(1, warningsWith("branch `card`", "(no_undo)"));
     assertEquals(1, warningsWith("branch `stock`", "(no_undo)"));

@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import dev.handfast.AbortedException;
 import dev.handfast.Branch;
 import dev.handfast.Handfast;
+import dev.handfast.OnExhausted;
 import dev.handfast.ProblemException;
 import dev.handfast.Retry;
 import dev.handfast.SagaRun;
@@ -167,7 +168,7 @@ class WorkerResultsTest extends WorkerTestBase {
 
   @Test
   void aRefusalBeforeTheFunctionNeedsNoUndo() {
-    Saga<Positive> counted = Saga.of(name, 1, Positive.class);
+    Saga<Positive> counted = Saga.of(name, 1, Positive.class).onExhausted(OnExhausted.ABORT);
     counted.external("a", call -> seen.add("do")).undo(call -> seen.add("undo"));
     node.worker(counted);
     SagaRun run = SagaRun.of(name).gid(name).input(Map.of("count", 0));
@@ -177,10 +178,11 @@ class WorkerResultsTest extends WorkerTestBase {
 
   @Test
   void outputsAreTypedAndALongOneIsNeverAValue() {
-    var nothing = saga.external("nothing", call -> {});
+    var nothing = saga.external("nothing", call -> {}).with(WorkerTestBase::easy);
     var items =
         saga.external("items", BigDecimal.class, call -> new BigDecimal(call.index() + ".10"))
-            .with(it -> it.forEach("input.items"));
+            .with(it -> it.forEach("input.items"))
+            .with(WorkerTestBase::easy);
     var tooLong = saga.external("long", Object.class, call -> "x".repeat(300_000));
     node.worker(saga);
     Run run = submit();
@@ -191,7 +193,8 @@ class WorkerResultsTest extends WorkerTestBase {
 
   @Test
   void aFunctionThatNeedsALongOutputDoesNotRun() {
-    var tooLong = saga.external("long", Object.class, call -> "x".repeat(300_000));
+    var tooLong =
+        saga.external("long", Object.class, call -> "x".repeat(300_000)).with(WorkerTestBase::easy);
     saga.external("next", call -> seen.add(call.output(tooLong))).needs(tooLong);
     assertEquals("missing_output", abort().code());
     assertEquals(List.of(), seen);
@@ -283,7 +286,7 @@ class WorkerResultsTest extends WorkerTestBase {
   @Test
   void aRunWaitsForDaysAndASignalAndThenCannotBeCancelled() {
     saga.deadline(Duration.ofDays(9)).add(Branch.waiting("rest").delay(Duration.ofDays(3)));
-    saga.external("remind", call -> seen.add("reminded"));
+    saga.external("remind", call -> seen.add("reminded")).with(WorkerTestBase::easy);
     var paid = saga.add(Branch.waiting("payment").signal("paid"), BigDecimal.class);
     node.worker(saga);
     Run run = submit();
