@@ -3,12 +3,21 @@
 import {
   type CalledTransaction,
   type Connection,
+  type Handfast,
   type Outbox,
   type Transaction,
   template,
 } from "handfast";
 
-import { type Action, type Command, endSession, poolOf, runAll } from "./command.js";
+import {
+  type Action,
+  type Command,
+  endSession,
+  maybeOutside,
+  poolOf,
+  runAll,
+  runOnPool,
+} from "./command.js";
 
 export class Actions {
   /** The joined sessions by their resources; that of an outbox has none. */
@@ -17,6 +26,8 @@ export class Actions {
   readonly #statuses: (number | null)[] = [];
   readonly #responses: unknown[] = [];
   #savepoints = 0;
+
+  constructor(private readonly hf: Handfast) {}
 
   /** The fields that the actions add to a command's result. */
   get result(): object {
@@ -40,7 +51,9 @@ export class Actions {
 
   async run(actions: Action[] = [], tx: Outbox): Promise<void> {
     for (const action of actions) {
-      await this.#runOne(action, tx).catch(() => this.raised.push(action.id));
+      await maybeOutside(action.outside, () => this.#runOne(action, tx)).catch(() =>
+        this.raised.push(action.id),
+      );
     }
   }
 
@@ -48,6 +61,9 @@ export class Actions {
     if (action.do === "deliver") return deliver(action, tx);
     if (action.do === "step") return step(action, tx as Transaction);
     if (action.do === "call") return this.#call(action, tx as CalledTransaction);
+    if (action.do === "start_saga") return this.hf.startSaga(action.saga, { gid: action.gid });
+    if (action.database)
+      return runOnPool(poolOf(action.database), { pool_sql: [action.statement] });
     const db = this.connections.get(action.join);
     if (!db) throw new Error(`\`${action.join}\` has not joined`);
     if (action.do === "sql") return db.query(action.statement);

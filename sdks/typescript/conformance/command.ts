@@ -8,6 +8,7 @@ import {
   type Edition,
   Handfast,
   type Pool,
+  outsideTransaction,
   stringifyJson,
   type wire,
 } from "handfast";
@@ -17,8 +18,12 @@ import type pg from "pg";
 /** Application code that catches every error. */
 export interface Action {
   id: string;
-  do: "sql" | "commit" | "rollback" | "deliver" | "step" | "savepoint" | "call";
+  do: "sql" | "commit" | "rollback" | "deliver" | "step" | "savepoint" | "call" | "start_saga";
   join?: string;
+  database?: string;
+  outside?: boolean;
+  saga: string;
+  gid: string;
   statement: string;
   resource: string;
   type: string;
@@ -107,6 +112,7 @@ export interface Command {
   fail_once?: boolean;
   until: number;
   secret: string;
+  keys?: { caller?: string[]; user?: string; if_unknown?: "run" };
   branch: string;
   definition: wire.FlowDefinition;
   start?: "start" | "end" | number;
@@ -129,10 +135,6 @@ export interface Command {
   since_ms?: number;
   until_ms?: number;
 }
-
-/** The edition of all clients and handlers. */
-export const edition = (Number(process.env.HANDFAST_TEST_EDITION) || undefined) as
-  Edition | undefined;
 
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 const pools = new Map<string, Pool>();
@@ -169,7 +171,6 @@ function newClient(command: Command): Handfast {
   const { HANDFAST_URL = "", HANDFAST_TOKEN } = process.env;
   return new Handfast(HANDFAST_URL, {
     ...(token_file ? { tokenFile: token_file } : { token: token ?? HANDFAST_TOKEN }),
-    edition,
     literalStrings: literal,
     timeoutMs: timeout_ms,
     startWithoutNode: command.start_without_node,
@@ -209,4 +210,24 @@ export async function runAll(db: Connection, statements: string[], swallow = fal
       if (!swallow) throw error;
     });
   }
+}
+
+/** What a step or a handler is told to do in its database. */
+export interface Statements {
+  sql?: string[];
+  swallow?: boolean;
+  pool_sql?: string[];
+  outside?: boolean;
+}
+
+export function maybeOutside<T>(
+  isOutside: boolean | undefined,
+  work: () => Promise<T>,
+): Promise<T> {
+  return isOutside ? outsideTransaction(work) : work();
+}
+
+/** Writes as code does that knows nothing of the step. */
+export function runOnPool(pool: Pool, { pool_sql = [], outside }: Statements): Promise<void> {
+  return maybeOutside(outside, () => runAll(pool as unknown as Connection, pool_sql));
 }

@@ -15,7 +15,6 @@ import {
   RetryLater,
   type RunHandle,
   type SagaCall,
-  type WithUuidKey,
   type Worker,
   barrier,
   localTransaction,
@@ -31,11 +30,12 @@ import { z } from "zod";
 import {
   type CodeSaga,
   type Command,
-  edition,
+  type Statements,
   endSession,
   failure,
   poolOf,
   runAll,
+  runOnPool,
   stop,
 } from "./command.js";
 import { outcomeOf } from "./outcomes.js";
@@ -52,9 +52,8 @@ const Order = z.object({
 
 let worker: Worker | undefined;
 
-interface Instruction {
-  sql?: string[];
-  swallow?: boolean;
+interface Instruction extends Statements {
+  bad_output?: boolean;
   end?: "commit" | "rollback";
   block_ms?: number;
   hang?: string;
@@ -70,17 +69,19 @@ interface Instruction {
   output?: unknown;
 }
 
+function circular(): object {
+  const value: Record<string, unknown> = {};
+  return Object.assign(value, { self: value });
+}
+
 /** The function that asks the scenario what to do. */
-function hooked(hf: Handfast, hook: string, about: object) {
-  return async ({
-    db,
-    uuidKey,
-    ...given
-  }: SagaCall & WithUuidKey & { db?: Connection }): Promise<unknown> => {
-    const body = stringifyJson({ ...about, ...given, uuid_key: uuidKey });
+function hooked(hf: Handfast, pool: Pool, hook: string, about: object) {
+  return async ({ db, ...given }: SagaCall & { db?: Connection }): Promise<unknown> => {
+    const body = stringifyJson({ ...about, ...given, uuidKey: undefined });
     const response = await fetch(hook, { method: "POST", body });
     const told = parseJson(await response.text()) as Instruction;
     if (db) await runAll(db, told.sql ?? [], told.swallow);
+    await runOnPool(pool, told);
     if (db && told.end) await endSession(db, told.end).catch(() => undefined);
     if (told.block_ms) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, told.block_ms);
     if (told.hang) await (await fetch(told.hang)).text();
@@ -91,6 +92,7 @@ function hooked(hf: Handfast, hook: string, about: object) {
     if (told.retry_later_ms !== undefined) throw new RetryLater(told.retry_later_ms);
     if ("refuse" in told) throw new Refusal(told.refuse);
     if (told.fail) throw failure(told.status);
+    if (told.bad_output) return circular();
     return told.later ? LATER : told.output;
   };
 }
@@ -98,7 +100,7 @@ function hooked(hf: Handfast, hook: string, about: object) {
 function declare(hf: Handfast, command: Command) {
   const { database, secret = false, prefix: sagaPrefix, hook } = command;
   const pool: Pool = database ? poolOf(database) : new pg.Pool();
-  const step = steps({ edition, pool, secret, sagaPrefix, onError: () => undefined });
+  const step = steps({ pool, secret, sagaPrefix, onError: () => undefined });
   const one = ({
     name,
     branches,
@@ -119,7 +121,7 @@ function declare(hf: Handfast, command: Command) {
       : step.saga(name, { ...typed, resource: "service" });
     for (const { name, function: kind, on_exhausted: onExhausted, ...fields } of branches) {
       const work = (call: string) =>
-        hooked(hf, hook, { version: settings.version, step: name, call });
+        hooked(hf, pool, hook, { version: settings.version, step: name, call });
       // The branches are known only now, so their types cannot be followed.
       const own = {
         ...fields,

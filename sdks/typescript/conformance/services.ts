@@ -9,6 +9,7 @@ import {
   type Connection,
   type Handfast,
   LATER,
+  type Pool,
   Refusal,
   type ServiceCall,
   barrier,
@@ -17,7 +18,16 @@ import {
 import { idempotency, joining, steps } from "handfast/express";
 
 import { Actions } from "./actions.js";
-import { type Action, type Command, edition, failure, poolOf, runAll, stop } from "./command.js";
+import {
+  type Action,
+  type Command,
+  type Statements,
+  failure,
+  poolOf,
+  runAll,
+  runOnPool,
+  stop,
+} from "./command.js";
 
 export async function append(hf: Handfast, { stream, events }: Command): Promise<object> {
   await hf.events.append(events.map((event) => ({ ...event, stream })));
@@ -71,16 +81,16 @@ export async function project(hf: Handfast, command: Command): Promise<object> {
   return { done: true };
 }
 
-interface Body {
-  sql: string[];
+interface Body extends Statements {
   refuse?: boolean;
   fail?: boolean;
   status?: number;
   output: unknown;
 }
 
-async function work(db: Connection, body: Body): Promise<unknown> {
-  await runAll(db, body.sql);
+async function work(pool: Pool, db: Connection, body: Body): Promise<unknown> {
+  await runAll(db, body.sql ?? [], body.swallow);
+  await runOnPool(pool, body);
   if (body.refuse) throw new Refusal({ refused: true });
   if (body.fail) throw failure(body.status);
   return body.output;
@@ -92,8 +102,13 @@ type JoinedBody = Pick<Command, "joins" | "actions" | "fail"> & {
   stops_url?: string;
 };
 
-async function joined(tx: CalledTransaction, request: Request, response: Response): Promise<void> {
-  const [body, actions] = [request.body as JoinedBody, new Actions()];
+async function joined(
+  hf: Handfast,
+  tx: CalledTransaction,
+  request: Request,
+  response: Response,
+): Promise<void> {
+  const [body, actions] = [request.body as JoinedBody, new Actions(hf)];
   const pause = async (at: string) =>
     body.stops_url && (await fetch(`${body.stops_url}/${at}`)).text();
   await pause("opened");
@@ -108,12 +123,23 @@ async function joined(tx: CalledTransaction, request: Request, response: Respons
   response.end(JSON.stringify({ ...actions.result, traceparent }));
 }
 
-export async function serve(hf: Handfast, { database, secret }: Command): Promise<object> {
+function keyedBy(hf: Handfast, keys: Command["keys"] = { caller: ["nobody"] }) {
+  const { caller, user: header, if_unknown: ifUnknown } = keys;
+  return idempotency<Request>(hf, {
+    service: "conformance",
+    caller,
+    user: header === undefined ? undefined : (request) => request.get(header),
+    rules: ifUnknown ? [{ route: "POST /keyed", caller, ifUnknown }] : [],
+    onError: () => undefined,
+  });
+}
+
+export async function serve(hf: Handfast, { database, secret, keys }: Command): Promise<object> {
   const { default: express } = await import("express");
   const pool = poolOf(database);
   await barrier.createTable(pool);
-  const all = steps({ edition, pool, secret });
-  const step = all.handler<Body>(({ db, body }) => work(db, body));
+  const all = steps({ pool, secret });
+  const step = all.handler<Body>(({ db, body }) => work(pool, db, body));
   const app = express().post(["/do", "/undo"], step).get("/ask", all.ask);
   const jobs = new Map<string, { call: ServiceCall; body: Body }>();
   const accept = all.handler<Body>(({ call, body }) => {
@@ -122,15 +148,20 @@ export async function serve(hf: Handfast, { database, secret }: Command): Promis
   });
   app.post("/later", accept).post("/jobs/:gid", async (request, response) => {
     const job = jobs.get(request.params.gid);
-    if (job) await all.finish(hf, job.call, (db) => work(db, job.body));
+    if (job) await all.finish(hf, job.call, (db) => work(pool, db, job.body));
     response.status(job ? 200 : 404).end();
   });
-  const keyed = idempotency(hf, { service: "conformance" });
+  const keyed = keyedBy(hf, keys);
   app.post("/keyed", keyed, express.json(), async (request, response) => {
     await localTransaction(pool, (db) => runAll(db, request.body.sql));
+    if (request.body.lock) await hf.withLock(request.body.lock, { waitMs: 0 }, () => undefined);
     response.status(201).json({ nonce: crypto.randomUUID() });
   });
-  app.all("/joined", express.json(), joining(hf, joined));
+  app.all(
+    "/joined",
+    express.json(),
+    joining(hf, (tx, request: Request, response: Response) => joined(hf, tx, request, response)),
+  );
   const server = app.listen(0, "127.0.0.1");
   await once(server, "listening");
   return { port: (server.address() as AddressInfo).port };

@@ -25,8 +25,8 @@ export function saga(hf: Handfast, { name, gid, input }: Command): Promise<objec
   return outcomeOf(hf, hf.saga(name, { gid, input }));
 }
 
-export async function start(hf: Handfast, { gid, branches }: Command): Promise<object> {
-  return { started: (await hf.start({ gid, branches })).gid };
+export async function start(hf: Handfast, { gid, input, branches }: Command): Promise<object> {
+  return { started: (await hf.start({ gid, input, branches })).gid };
 }
 
 export function wait(hf: Handfast, { gid = "", wait_ms }: Command): Promise<object> {
@@ -48,9 +48,9 @@ export async function cancel_run(hf: Handfast, { gid = "", name = "" }: Command)
 
 export async function session(hf: Handfast, command: Command): Promise<object> {
   let gid: string | undefined;
-  let [actions, runs] = [new Actions(), 0];
+  let [actions, runs] = [new Actions(hf), 0];
   const block = async (tx: Transaction): Promise<void> => {
-    [gid, actions, runs] = [tx.gid, new Actions(), runs + 1];
+    [gid, actions, runs] = [tx.gid, new Actions(hf), runs + 1];
     await stop(command, "opened");
     await actions.join(command, tx, (at) => stop(command, at));
     for (const branch of command.branches ?? []) await tx.add(branch);
@@ -110,7 +110,7 @@ export async function outbox(hf: Handfast, command: Command): Promise<object> {
   const pool = pausing(poolOf(command.database), () => stop(command, "opened"));
   const deliver = [{ name: "tell", resource, message: { type, data } }];
   const options = { ask, deliver, deadlineMs: command.deadline_ms };
-  const actions = new Actions();
+  const actions = new Actions(hf);
   const running = hf.outbox(gid, pool, options, async (db, outbox) => {
     await runAll(db, command.sql);
     actions.connections.set(undefined, db);
@@ -125,7 +125,7 @@ export async function outbox(hf: Handfast, command: Command): Promise<object> {
 export async function lock(hf: Handfast, command: Command): Promise<object> {
   const pool = poolOf(command.database);
   await createFenceTable(pool);
-  await using lease = await hf.lock(command.name, {
+  const lease = await hf.lock(command.name, {
     ttlMs: command.ttl_ms,
     waitMs: command.wait_ms,
   });
@@ -135,6 +135,12 @@ export async function lock(hf: Handfast, command: Command): Promise<object> {
     await guard(db, lease);
     await runAll(db, command.sql);
     return true;
-  }).catch((error: unknown) => (error instanceof FencedOff ? false : Promise.reject(error)));
-  return { token: lease.token, lost: !lease.held, wrote };
+  }).catch(async (error: unknown) => {
+    if (error instanceof FencedOff) return false;
+    await lease.release();
+    throw error;
+  });
+  const lost = !lease.held;
+  await lease.release();
+  return { token: lease.token, lost, wrote };
 }

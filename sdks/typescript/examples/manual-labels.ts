@@ -1,12 +1,11 @@
 import { Handfast, saga, template } from "handfast";
 import { z } from "zod";
 
-const hf = new Handfast(undefined, { edition: 2027 });
+const hf = new Handfast();
 
 const booking = saga("booking", {
   version: 1,
   input: z.object({ customer: z.string() }),
-  edition: 2027,
   labels: { customer: template("{{input.customer}}") },
 }).external("book", { do: ({ gid }) => console.log(gid) });
 await hf.worker(booking).start();

@@ -25,7 +25,7 @@ declare function tell(gid: string, why: string): Promise<void>;
 export function formsExample(): AnySaga {
   const Cart = z.object({ skus: z.array(z.string()) });
   const cart = step
-    .saga("cart", { version: 1, edition: 2027, resource: "shop", input: Cart, deadline: "7d" })
+    .saga("cart", { version: 1, resource: "shop", input: Cart, deadline: "7d" })
     .transaction("stock", {
       for_each: "input.skus",
       do: ({ item, db }) => reserve(db, item),
@@ -62,7 +62,7 @@ export async function callerExample(): Promise<void> {
 }
 
 export async function workerTestExample(): Promise<void> {
-  await using node = await startNode({ edition: 2027 });
+  await using node = await startNode();
   await node.worker(order);
   failStep(order, "charge", { times: 5 });
   await node.client.startSaga(order, { gid: "o1", input });
@@ -76,7 +76,6 @@ export async function deploymentExample(): Promise<void> {
 
 export async function testExample(): Promise<void> {
   await using node = await startNode({
-    edition: 2027,
     resources: { shop: `service+http://127.0.0.1:${port}` }, // your application, in this process
     settings: { "resources.shop.signing_secret_env": "SECRET" },
     env: { SECRET },

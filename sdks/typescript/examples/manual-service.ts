@@ -16,7 +16,7 @@ declare function chargeCard(order: unknown, key: string): Promise<string>;
 declare function sendInvoice(order: unknown, signal: AbortSignal): Promise<void>;
 
 export async function stepsExample(): Promise<void> {
-  const step = steps({ edition: 2027, pool, secret: process.env.SIGNING_SECRET ?? "" });
+  const step = steps({ pool, secret: process.env.SIGNING_SECRET ?? "" });
   const charge = step.handler<{ card: string; amount: string }>(async ({ db, body }) => {
     const sql = "UPDATE card SET balance = balance - $1 WHERE id = $2 AND balance >= $1";
     const { rowCount } = await db.query(sql, [body.amount, body.card]);

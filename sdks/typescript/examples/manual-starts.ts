@@ -20,7 +20,7 @@ export async function placeOrder(): Promise<void> {
 }
 
 export async function takeOrder(): Promise<void> {
-  const hf = new Handfast(undefined, { edition: 2027, failFast: true });
+  const hf = new Handfast(undefined, { failFast: true });
 
   const run = await localTransaction(pool, async (db) => {
     await db.query("INSERT INTO orders VALUES ($1)", [52]);

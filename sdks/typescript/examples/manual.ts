@@ -17,7 +17,6 @@ const accounts = pgTable("account", { id: text().primaryKey(), balance: integer(
 export function connect(): Handfast {
   const hf = new Handfast(["https://a:7400", "https://b:7400"], {
     token: process.env.TOKEN,
-    edition: 2027,
   });
   return hf;
 }
@@ -97,7 +96,7 @@ export async function testing(): Promise<void> {
 }
 
 export async function readme(): Promise<void> {
-  const hf = new Handfast("http://127.0.0.1:7400", { edition: 2027 });
+  const hf = new Handfast("http://127.0.0.1:7400");
 
   await hf.transaction("order-42", async (tx) => {
     const ledger = await tx.join("ledger", ledgerPool);

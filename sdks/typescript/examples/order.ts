@@ -8,7 +8,7 @@ import { sendInvoice, voidInvoice } from "./billing.js"; // your provider's libr
 
 const { DATABASE, HANDFAST_SERVER = "", PORT, SIGNING_SECRET = "" } = process.env;
 const pool = new pg.Pool({ connectionString: DATABASE }).on("error", console.error);
-const step = steps({ edition: 2027, pool, secret: SIGNING_SECRET });
+const step = steps({ pool, secret: SIGNING_SECRET });
 const Order = z.object({ item: z.string(), count: z.int().min(1) });
 
 export const order = step
@@ -17,7 +17,6 @@ export const order = step
     resource: "shop",
     input: Order,
     deadline: "4d",
-    edition: 2027,
   })
   .transaction("reserve", {
     async do({ input: { item, count }, db }) {
@@ -45,7 +44,7 @@ export const order = step
 const app = express().use(step.mount(order));
 
 if (process.argv[1] === import.meta.filename) {
-  const hf = new Handfast(HANDFAST_SERVER, { edition: 2027 });
+  const hf = new Handfast(HANDFAST_SERVER);
   app.put("/orders/:gid", express.json(), async ({ params: { gid }, body }, response) => {
     await hf.startSaga(order, { gid, input: body });
     response.sendStatus(202);

@@ -11,7 +11,7 @@ const hotel = createServer((request, response) => {
 });
 await once(hotel.listen(0, "127.0.0.1"), "listening");
 const resources = { hotel: `service+http://127.0.0.1:${hotel.address().port}` };
-const node = await startNode({ resources, edition: 2027 });
+const node = await startNode({ resources });
 const hf = node.client;
 
 function book(gid, room) {

@@ -8,6 +8,7 @@ import * as mysqlCore from "drizzle-orm/mysql-core";
 import { drizzle as drizzleMysql } from "drizzle-orm/mysql2";
 import { drizzle as drizzlePostgres } from "drizzle-orm/node-postgres";
 import * as pgCore from "drizzle-orm/pg-core";
+import { outsideTransaction } from "handfast";
 import pg from "pg";
 
 import { openDrizzle, openPrisma, openTypeorm } from "./support.js";
@@ -75,7 +76,7 @@ export function compareWithOwnTransactions(stage) {
       t.after(() => app.close());
       const countAfterRival = (id) => async (db) => {
         await app.count(db);
-        await stage.db.rows(`INSERT INTO item VALUES (${id})`);
+        await outsideTransaction(() => stage.db.rows(`INSERT INTO item VALUES (${id})`));
         return app.count(db);
       };
       assert.equal(await compare(app, app.orm, countAfterRival(3)), count);
@@ -133,7 +134,7 @@ export function compareWithOwnTransactions(stage) {
     t.after(() => pool.end());
     const work = (id) => async (db) => {
       const rival = await stage.db.pool.connect();
-      await rival.query(`BEGIN; INSERT INTO item VALUES (${id})`);
+      await outsideTransaction(() => rival.query(`BEGIN; INSERT INTO item VALUES (${id})`));
       await db.query("SET LOCAL app.tenant = 'a'; BEGIN");
       await assert.rejects(db.query("LOCK TABLE item NOWAIT"), { code: "55P03" });
       await db.query("ROLLBACK; BEGIN");

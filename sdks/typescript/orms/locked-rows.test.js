@@ -1,12 +1,13 @@
 // A single statement of one task, beside the nested transaction of another that has locked a row.
 
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { after, before, describe, test } from "node:test";
-
-import { enforceNestedLocks } from "handfast";
 
 import { LockedRows } from "../dist/src/frozen/index.js";
 import { because, gate, onEachDatabase, openPrisma, openTypeorm } from "./support.js";
+
+const withoutContext = AsyncLocalStorage.snapshot();
 
 const prisma = {
   open: openPrisma,
@@ -46,6 +47,8 @@ onEachDatabase((stage) => {
 
 function suite(stage, joined, { open, read, write }) {
   let app;
+  /** Sends a statement as the callback of a queue does. */
+  let lost;
   before(async () => (app = await open(stage)));
   after(() => app.close());
 
@@ -60,7 +63,7 @@ function suite(stage, joined, { open, read, write }) {
   /** Runs `beside` or `inside` between the lock of row 1 and its update. */
   async function run(t, options) {
     const { beside, inside, lock = lockBy("id"), isAwaited, isOverdue = isAwaited } = options;
-    const { isEnforced, value = "1" } = options;
+    const { value = "1" } = options;
     const [locked, blocked, { blockerOf }] = [gate(), gate(), LockedRows.prototype];
     t.mock.method(
       LockedRows.prototype,
@@ -75,7 +78,8 @@ function suite(stage, joined, { open, read, write }) {
     await stage.db.rows("INSERT INTO part VALUES (1, 0), (2, 0)");
     await stage.run(async (tx) => {
       await tx.join("db", app[joined]);
-      if (isEnforced) enforceNestedLocks();
+      const connection = await tx.join("db", app.pool);
+      lost = (sql) => withoutContext(() => connection.query(sql));
       const other = locked.opened.then(beside);
       await app.nested(app.orm, async (db) => {
         await lock(db);
@@ -108,35 +112,31 @@ function suite(stage, joined, { open, read, write }) {
   const skip = (db) => read(db, "SELECT id FROM part ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED");
   const comparable = { read: lockBy("id"), update, ...(stage.dialect !== "mysql" && { skip }) };
   for (const [name, lock] of Object.entries(comparable)) {
-    test(`an enforced lock outlasts a slow provider: ${name}`, async (t) => {
+    test(`a lock outlasts a slow provider: ${name}`, async (t) => {
       const inside = () => read(app.orm, "SELECT 1");
-      await run(t, { lock, beside: writes.statement, inside, isEnforced: true, isOverdue: true });
+      await run(t, { lock, beside: writes.statement, inside, isOverdue: true });
       assert.deepEqual(await values(), [11, 0]);
     });
     if (lock === update) continue;
-    test(`an awaited write to the row of a locking ${name} aborts`, async (t) => {
-      const running = run(t, { lock, beside: writes.trigger, isAwaited: true });
+    test(`a write without context to the row of a locking ${name} aborts`, async (t) => {
+      const running = run(t, {
+        lock,
+        beside: () => lost("INSERT INTO entry VALUES (1)"),
+        isAwaited: true,
+      });
       await assert.rejects(running, because(/could overwrite/));
       assert.deepEqual(await values(), [0, 0]);
     });
   }
 
-  for (const [speed, isAwaited] of Object.entries({ fast: false, slow: true })) {
-    test(`increments of one row commit with a ${speed} provider`, async (t) => {
-      const { mock } = t.mock.method(process, "emitWarning", () => undefined);
-      await run(t, { lock: update, beside: writes.statement, isAwaited, value: "item_id + 1" });
-      assert.deepEqual(await values(), [16, 0]);
-      const hasWarned = mock.calls.some((call) => /enforceNestedLocks/.test(call.arguments[0]));
-      assert.equal(hasWarned, isAwaited);
-    });
-  }
+  test("increments of one row add up", async (t) => {
+    await run(t, { lock: update, beside: writes.statement, value: "item_id + 1" });
+    assert.deepEqual(await values(), [16, 0]);
+  });
 
-  const insert = () => write(app.orm, "INSERT INTO item VALUES (1)");
   const count = () => read(app.orm, "SELECT count(*), round(avg(id)) FROM part");
   for (const [name, options, expected] of [
-    ["an awaited write to another row passes", { beside: () => add(2), isAwaited: true }, [1, 10]],
     ["a write of the transaction's own code passes", { inside: () => add(1) }, [1, 0]],
-    ["it also passes an enforced lock", { inside: () => add(1), isEnforced: true }, [1, 0]],
     ["a read does not wait", { beside: count, isAwaited: true, isOverdue: false }, [1, 0]],
     ["a write waits for an update", { lock: update, beside: writes.view }, [11, 0]],
   ]) {
@@ -147,19 +147,18 @@ function suite(stage, joined, { open, read, write }) {
   }
 
   const unknown = lockBy("abs(id)");
-  const moving = (db) => write(db, "UPDATE part SET item_id = 5 WHERE id = 1 AND item_id = 0");
-  for (const [name, lock] of Object.entries({ update, skip, unknown, moving })) {
-    test(`awaited work on other rows passes the lock "${name}"`, async (t) => {
+  for (const [name, lock] of Object.entries({ ...comparable, skip, unknown })) {
+    test(`work without context on other rows passes the lock "${name}"`, async (t) => {
       const { mock } = t.mock.method(process, "emitWarning", () => undefined);
       const warnings = () =>
         mock.calls.filter((call) => call.arguments[1]?.code === "HANDFAST_LOCKED_ROW").length;
       const beside = async () => {
-        await read(app.orm, "SELECT abs(id) FROM part");
-        await insert();
+        await lost("SELECT abs(id) FROM part");
+        await lost("INSERT INTO item VALUES (1)");
         assert.equal(warnings(), 0);
-        await write(app.orm, "UPDATE item SET id = 2");
-        await add(2);
-        await add(2);
+        await lost("UPDATE item SET id = 2");
+        await lost("UPDATE part SET item_id = item_id + 10 WHERE id = 2");
+        await lost("UPDATE part SET item_id = item_id + 10 WHERE id = 2");
       };
       await run(t, { lock, beside, isAwaited: true });
       assert.deepEqual(await values(), [1, 20]);

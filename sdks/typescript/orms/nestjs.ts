@@ -40,7 +40,7 @@ export class ParcelsController {
 
   constructor(dataSource: DataSource) {
     const { master: pool } = dataSource.driver as unknown as { master: Pool };
-    const step = steps({ edition: 2027, pool, secret: process.env.SIGNING_SECRET ?? "" });
+    const step = steps({ pool, secret: process.env.SIGNING_SECRET ?? "" });
     this.handler = step.handler<{ id: number }>(({ body }) =>
       dataSource.getRepository("parcel").save({ item: body.id }),
     );
@@ -63,7 +63,7 @@ export class RetryFilter extends BaseExceptionFilter {
 @Module({
   controllers: [OrdersController, ParcelsController],
   providers: [
-    { provide: Handfast, useFactory: () => new Handfast(undefined, { edition: 2027 }) },
+    { provide: Handfast, useFactory: () => new Handfast() },
     { provide: APP_FILTER, useClass: RetryFilter },
   ],
 })
@@ -71,7 +71,9 @@ export class OrdersModule implements NestModule {
   constructor(private readonly hf: Handfast) {}
 
   configure(consumer: MiddlewareConsumer): void {
-    consumer.apply(idempotency(this.hf, { service: "orders" })).forRoutes(OrdersController);
+    const rules = [{ route: "POST /orders", ifUnknown: "run" }] as const;
+    const keys = idempotency(this.hf, { service: "orders", caller: ["x-api-key"], rules });
+    consumer.apply(keys).forRoutes(OrdersController);
   }
 }
 

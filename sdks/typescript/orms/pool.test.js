@@ -120,9 +120,9 @@ onEachDatabase((stage) => {
         await assert.rejects(inBlock(call), /set `engineType = "client"`/);
       }
       await inBlock(() => outsideTransaction(() => create(orm, 2)));
-      await inBlock(() => create(unrelated, 3));
+      assert.equal((await inBlock(() => unrelated.item.count())).value, 1);
       await create(orm, 4);
-      assert.deepEqual(await stage.ids(), [2, 3, 4]);
+      assert.deepEqual(await stage.ids(), [2, 4]);
     });
   }
 

@@ -35,21 +35,26 @@ export interface ServiceCall extends Readonly<Trace> {
 
 /** A step's key in a form that every provider takes. */
 export interface WithUuidKey {
-  /** A UUID that is the same in all attempts of a step and in its undo, with or without edition. */
+  /** The same as `key`, unless the saga's version was stored with plain keys. */
   readonly uuidKey: string;
 }
 
-/** The key of a step in a saga without an edition. */
-export function textKeyOf({ gid, branch }: Pick<ServiceCall, "gid" | "branch">): string {
+/** The key of a step in a version that was stored without an edition. */
+export function plainKeyOf({ gid, branch }: Pick<ServiceCall, "gid" | "branch">): string {
   return `${gid}/${branch}`;
 }
 
-/** The start of the text key's SHA-256, marked as a UUID of version 4, as in all SDKs. */
+/** The start of the plain key's SHA-256, marked as a UUID of version 4, as in all SDKs. */
 export function uuidKeyOf(call: Pick<ServiceCall, "gid" | "branch">): string {
-  const bytes = createHash("sha256").update(textKeyOf(call)).digest();
+  const bytes = createHash("sha256").update(plainKeyOf(call)).digest();
   bytes.writeUInt8((bytes.readUInt8(6) & 0x0f) | 0x40, 6);
   bytes.writeUInt8((bytes.readUInt8(8) & 0x3f) | 0x80, 8);
   return bytes.toString("hex", 0, 16).replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+}
+
+/** The `key` of a function on the route. It is plain if the node has sent a plain key. */
+export function functionKeyOf(call: ServiceCall): string {
+  return call.key.startsWith(`${call.branch}/`) ? plainKeyOf(call) : uuidKeyOf(call);
 }
 
 /** A header is missing or wrong, so the request is not a call of Handfast. */

@@ -32,7 +32,7 @@ import {
 } from "./request.js";
 import { RunHandle, type RunResult, StartedRun, sendSignal, withTypes } from "./sagas/handle.js";
 import type { AnySaga } from "./sagas/saga.js";
-import { type SagaRun, startInCode, warnInsideBlock } from "./sagas/start.js";
+import { type SagaRun, startInCode, refuseInsideBlock } from "./sagas/start.js";
 import type { Joinable, Joined } from "./session/joinable.js";
 import {
   type DefinitionOptions,
@@ -333,7 +333,8 @@ export class Handfast {
 
   /**
    * Waits for a transaction's outcome, also while the node is away. After `timeoutMs`, it is unknown.
-   * If an operator has restarted the run, the outcome is that of its newest try.
+   * After an operator's restart, or if {@link retry} has made further tries, the outcome is that of
+   * the newest try.
    *
    * @throws ProblemError with the code `no_such_transaction` if the node does not know the gid.
    */
@@ -341,7 +342,7 @@ export class Handfast {
     gid: string,
     options: { timeoutMs?: number; signal?: AbortSignal } = {},
   ): Promise<Outcome> {
-    return poll(this.transport, gid, options);
+    return poll(this.transport, gid, { ...options, followsTries: true });
   }
 
   /**
@@ -386,7 +387,7 @@ export class Handfast {
 
   #runSaga(saga: string | AnySaga, given: wire.RunSaga, options: SubmitOptions): Promise<Outcome> {
     const { transport } = this;
-    warnInsideBlock(typeof saga === "string" ? saga : saga.declaration.name);
+    refuseInsideBlock(typeof saga === "string" ? saga : saga.declaration.name);
     const declared = typeof saga === "string" ? undefined : saga.declaration;
     const headers = { ...declared?.headers, ...parentHeader() };
     const all = { ...options, headers, direct: declared?.isInWorkers };

@@ -8,6 +8,7 @@ import { outsideTransaction } from "./session/scope.js";
 import { SharedConnection } from "./session/shared.js";
 import type { Dialect } from "./session/statements.js";
 import type { Opening } from "./session/table-locks.js";
+import { ownConnections } from "./session/unjoined.js";
 
 export type { Dialect };
 
@@ -164,6 +165,7 @@ export async function confine<C extends Connection, T>(
 ): Promise<T> {
   const shared = new SharedConnection(driverOf(db));
   shared.openedBy(...(openings.get(db) ?? []));
+  ownConnections.add(shared.driver.real);
   try {
     const value = await work(shared.join() as C, shared);
     await shared.idle();
@@ -171,6 +173,7 @@ export async function confine<C extends Connection, T>(
     return value;
   } finally {
     await shared.seal();
+    ownConnections.delete(shared.driver.real);
   }
 }
 

@@ -4,11 +4,12 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 
 import type { Handfast } from "./client.js";
 import type { Pool } from "./database.js";
+import { ProblemError } from "./errors.js";
 import { errorResponse } from "./handlers/error-response.js";
 import { isRefusal } from "./joining/calls.js";
 import { joinedNone } from "./joining/headers.js";
 import { buffered, respondJoined } from "./joining/join.js";
-import { type KeyOptions, Keys } from "./keys/keys.js";
+import { type KeyOptions, Keys, runOf } from "./keys/keys.js";
 import { keepBodyListenersInBlock } from "./node/body-listeners.js";
 import { collectEndListeners } from "./node/end-listeners.js";
 import { lastErrorHandler } from "./node/last-error-handler.js";
@@ -51,10 +52,15 @@ export function idempotency<R extends IncomingMessage = IncomingMessage>(
   options: KeyOptions<R>,
 ): Handler {
   const keys = new Keys(hf, options);
-  const handleErrorsOf = lastErrorHandler(errorHandler());
+  const respondToTemporary = errorHandler();
+  const handleErrorsOf = lastErrorHandler((error, request, response, next) => {
+    const passOn = () => next(withoutNodeStatus(error, request));
+    if (!keys.handlesErrorsOf(incoming(request))) return passOn();
+    respondToTemporary(error, request, response, passOn);
+  });
   return (request, response, next) => {
     const received = incoming(request as R);
-    if (keys.handlesErrorsOf(received)) handleErrorsOf(request);
+    handleErrorsOf(request);
     const outgoing = new Outgoing(response);
     const answer = keys.answer(received, () => outgoing.capture(next));
     if (answer) answer.then((answered) => outgoing.send(answered)).catch(next);
@@ -63,8 +69,18 @@ export function idempotency<R extends IncomingMessage = IncomingMessage>(
 }
 
 /**
+ * Express's own error handler responds with an error's `status`. The node's 400 or 409 for one call
+ * of the handler would free the key, as if the whole request had had no effect.
+ */
+function withoutNodeStatus(error: unknown, request: IncomingMessage): unknown {
+  if (!(error instanceof ProblemError) || !runOf(request)) return error;
+  return new Error(`the handler has failed: ${error.message}`, { cause: error });
+}
+
+/**
  * An error handler that responds to `lock_held` with 409 and to `busy` with 429, and passes other
- * errors on. Idempotency keys store neither, so a retry runs the whole request again.
+ * errors on. Under an idempotency key, the middleware sends 500 `key_unknown` instead, unless its
+ * rule lets the handler run again.
  */
 export function errorHandler(): (error: unknown, ...rest: Parameters<Handler>) => void {
   return (error, _request, response, next) => {

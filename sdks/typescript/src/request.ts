@@ -48,25 +48,18 @@ export function decisionMs(request: wire.BeginTransaction): number {
   return locking + Math.min(all, msOf(request, "deadline") ?? Infinity);
 }
 
-/** Whether the node would round the value: it keeps 64-bit integers and floating-point numbers. */
+/** Whether the value fits neither a 64-bit integer nor a floating-point number. */
 function isRounded(value: unknown): value is bigint | Decimal {
   if (typeof value === "bigint") return value < -(2n ** 63n) || value >= 2n ** 64n;
   return value instanceof Decimal && !fitsNumber(value.text);
 }
 
-/** The first number in `value` that the node would round. */
+/** The first such number in `value`. */
 export function findRounding(value: unknown, path: string[] = []): Loss | undefined {
   return findLoss(value, path, (part) => {
     if (isRounded(part)) return "send it as a string";
     return typeof part === "object" && part !== null ? part : undefined;
   });
-}
-
-/** @throws TypeError if the node would round a number in `value`. */
-export function refuseRounding(value: unknown, field: string): void {
-  const loss = findRounding(value, [field]);
-  if (!loss) return;
-  throw new TypeError(`the node would round the number in \`${loss.path.join(".")}\`: ${loss.why}`);
 }
 
 function parameter(value: unknown): unknown {
@@ -87,18 +80,15 @@ function exactCall<C extends wire.Branch["do"]>(call: C): C {
   return typeof call === "object" && call?.sql ? { ...call, sql: exactSql(call.sql) } : call;
 }
 
-/** The branch as it is sent. Long numbers become text in SQL parameters; events keep them. */
+/** The branch as it is sent. Long numbers become text in SQL parameters. */
 export function exactBranch(branch: wire.Branch): wire.Branch {
   const calls = { do: exactCall(branch.do), undo: exactCall(branch.undo) };
-  const sent = { ...branch, ...calls, sql: exactSql(branch.sql) };
-  refuseRounding({ ...sent, events: undefined }, branch.name);
-  return sent;
+  return { ...branch, ...calls, sql: exactSql(branch.sql) };
 }
 
 /** The request as it is sent. */
 export function exactRequest(request: TransactionRequest, strings: Strings): wire.BeginTransaction {
   refuseEmptying(request.input, "input");
-  refuseRounding(request.input, "input");
   const branches = request.branches?.map((branch) => exactBranch(strings.branch(branch)));
   const labels = literalLabels(request.labels);
   return { ...strings.durations(request), labels, branches, ask: strings.ask(request.ask) };

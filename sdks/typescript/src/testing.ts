@@ -9,7 +9,7 @@ import { createInterface } from "node:readline";
 
 import { Backoff } from "./link/backoff.js";
 import { Handfast } from "./client.js";
-import { type Edition, defaultsOf } from "./edition.js";
+import { type Edition, checkEdition } from "./edition.js";
 import { ProblemError } from "./errors.js";
 import { RetryLater } from "./handlers/retry-later.js";
 import type { AnySaga } from "./sagas/saga.js";
@@ -40,7 +40,7 @@ export interface NodeOptions {
   env?: Record<string, string>;
   /** The token of `client`, if the settings ask for one. */
   token?: string;
-  /** The edition of `client`, and so of the workers that the node starts. */
+  /** Has no effect. */
   edition?: Edition;
   /** The option of `client`. */
   literalStrings?: boolean;
@@ -73,8 +73,8 @@ export class TestNode implements AsyncDisposable {
 
   /** A client of this node. */
   get client(): Handfast {
-    const { token, edition, literalStrings } = this.options;
-    return (this.#client ??= new Handfast(this.url, { token, edition, literalStrings }));
+    const { token, literalStrings } = this.options;
+    return (this.#client ??= new Handfast(this.url, { token, literalStrings }));
   }
 
   /** The process id, while the node runs. */
@@ -289,7 +289,7 @@ export function failStep(
  * @throws Error with the node's log if it does not start.
  */
 export async function startNode(options: NodeOptions = {}): Promise<TestNode> {
-  defaultsOf(options.edition, "the test's node");
+  checkEdition(options.edition, "the test's node");
   const node = new TestNode(await mkdtemp(join(tmpdir(), "handfast-")), options);
   try {
     await node.restart();

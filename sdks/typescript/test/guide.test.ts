@@ -20,7 +20,7 @@ class FakeProvider {
 }
 
 function declareBooking(version: number, provider: FakeProvider) {
-  const booking = saga("booking", { version, edition: 2027, deadline: "1d" })
+  const booking = saga("booking", { version, deadline: "1d" })
     .external("charge", {
       do: ({ key }) => provider.charge(key),
       undo: ({ key }) => void provider.charges.delete(key),
@@ -36,7 +36,7 @@ test("an unconfirmed booking is charged once and refunded", async () => {
   const provider = new FakeProvider();
   provider.lostResponses = 2;
   const booking = declareBooking(1, provider);
-  await using node = await startNode({ edition: 2027 });
+  await using node = await startNode();
   await node.worker(booking, { onError: () => undefined });
 
   await node.client.startSaga(booking, { gid: "booking-1", input: {} });
@@ -49,7 +49,7 @@ test("an unconfirmed booking is charged once and refunded", async () => {
 });
 
 test("each run keeps its version", async () => {
-  await using node = await startNode({ edition: 2027 });
+  await using node = await startNode();
   const hf = node.client;
   const provider = new FakeProvider();
   const first = declareBooking(1, provider);
@@ -70,7 +70,7 @@ test("each run keeps its version", async () => {
 
 test("an old version keeps its own input type", async () => {
   const declare = (version: number, input: z.ZodObject) =>
-    saga("booking", { version, edition: 2027, input }).external("hold", {
+    saga("booking", { version, input }).external("hold", {
       do: ({ input }) => input,
       undo: () => undefined,
     });
@@ -79,7 +79,7 @@ test("an old version keeps its own input type", async () => {
   const first = declare(1, SeatV1);
   const second = declare(2, SeatV2);
 
-  await using node = await startNode({ edition: 2027 });
+  await using node = await startNode();
   await (await node.worker(first)).stop();
   await assert.rejects(node.worker([declare(1, SeatV2), second]), {
     code: "saga_version_taken",
@@ -96,16 +96,15 @@ test("an old version keeps its own input type", async () => {
 
 test("an old parent keeps starting its old child", async () => {
   const work = { do: () => undefined, undo: () => undefined };
-  const declareShipping = (version: number) =>
-    saga("shipping", { version, edition: 2027 }).external("post", work);
+  const declareShipping = (version: number) => saga("shipping", { version }).external("post", work);
   const declareOrder = (version: number, shipping: AnySaga) =>
-    saga("order", { version, edition: 2027 })
+    saga("order", { version })
       .external("charge", work)
       .startSaga("ship", shipping, { gid: template("ship-{{gid}}"), input: {} });
   const [shippingV1, shippingV2] = [declareShipping(1), declareShipping(2)];
   const [orderV1, orderV2] = [declareOrder(1, shippingV1), declareOrder(2, shippingV2)];
 
-  await using node = await startNode({ edition: 2027 });
+  await using node = await startNode();
   await (await node.worker([shippingV1, orderV1])).stop();
   await assert.rejects(node.worker([shippingV1, shippingV2, declareOrder(1, shippingV2)]), {
     code: "saga_version_taken",
@@ -121,13 +120,13 @@ test("an old parent keeps starting its old child", async () => {
 
 test("the options in the guide's tables", async () => {
   const work = { do: () => undefined, undo: () => undefined };
-  const child = saga("post-tickets", { version: 1, edition: 2027 }).external("post", work);
-  const evening = saga("evening", { version: 1, edition: 2027 })
+  const child = saga("post-tickets", { version: 1 }).external("post", work);
+  const evening = saga("evening", { version: 1 })
     .external("seat", { ...work, retry: { attempts: 8, within: "1h", first: "2s", cap: "1m" } })
     .external("parking", { ...work, after: [], timeout: "1m" })
     .external("charge", { ...work, after: ["seat", "parking"] })
     .startSaga("post", child, { gid: template("post-{{gid}}"), input: {} });
-  await using node = await startNode({ edition: 2027 });
+  await using node = await startNode();
   await node.worker([child, evening]);
   await node.client.startSaga(evening, { gid: "a", input: {} });
   for (const gid of ["a", "post-a"]) assert.equal((await node.settle(gid)).state, "committed");

@@ -42,17 +42,16 @@ test("work under a lock fails if only the release shows the loss", async () => {
   );
 });
 
-test("`await using` warns of a loss, and keeps the block's own error", async (t) => {
-  const warn = t.mock.method(process, "emitWarning", () => undefined);
-  const work = async (isLost: boolean) => {
+test("`await using` throws after a loss, and keeps the block's own error", async () => {
+  const own = new RangeError();
+  const work = async (isLost: boolean, fails: boolean) => {
     await using lease = await hf.lock("using");
     if (isLost) await takeAway(lease.lock);
-    throw new RangeError();
+    if (fails) throw own;
   };
-  await assert.rejects(work(false), RangeError);
-  assert.equal(warn.mock.callCount(), 0);
-  await assert.rejects(work(true), RangeError);
-  assert.match(String(warn.mock.calls[0]?.arguments[0]), /the lock `using` is lost/);
+  await assert.rejects(work(true, false), LeaseLostError);
+  await assert.rejects(work(false, true), own);
+  await assert.rejects(work(true, true), { name: "SuppressedError", suppressed: own });
 });
 
 test("a blocked process knows of its loss before any timer runs", async () => {

@@ -36,7 +36,7 @@ test("the packed package works in an empty directory", (t) => {
   const module = `import { steps } from "handfast/web"; export const s = ${saga};`;
   writeFileSync(join(empty, "saga.mjs"), module);
   const definition = run(empty, "node_modules/.bin/handfast-saga", "saga.mjs", "s");
-  assert.deepEqual(JSON.parse(definition), { name: "s", version: 1, branches: [] });
+  assert.deepEqual(JSON.parse(definition), { name: "s", version: 1, edition: 2027, branches: [] });
 
   const { exports } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
   const paths = Object.keys(exports).filter((path) => path !== "./package.json");

@@ -41,7 +41,7 @@ test("a queued run is listed, shown and cancelled", async (t) => {
 
 test("a saga's queue is checked, and is part of its definition", () => {
   const definition = (queue?: object) => saga("a", { version: 1, queue }).definition();
-  assert.deepEqual(definition(), { name: "a", version: 1, branches: [] });
+  assert.deepEqual(definition(), { name: "a", version: 1, edition: 2027, branches: [] });
   assert.deepEqual(definition({ key: template("{{input.tenant}}"), concurrency: 5 }).queue, {
     key: "{{input.tenant}}",
     concurrency: 5,

@@ -117,14 +117,18 @@ describe("a start with the commit", needsPostgres, () => {
     }
   });
 
-  test("is named once by a direct start inside a block", async (t) => {
-    const warnings = collectWarnings(t, "HANDFAST_START_IN_BLOCK");
-    const start = () => node.client.startSaga(booking, { gid: "direct", input });
-    await node.client.transaction(undefined, () => outsideTransaction(start));
-    assert.equal(warnings.length, 0);
-    await node.client.transaction(undefined, () => start().then(start));
-    assert.equal(warnings.length, 1);
-    assert.match(warnings[0]!, /tx\.startSaga/);
+  test("is named by the error of a direct start inside a block", async () => {
+    const hf = node.client;
+    const run = { gid: "direct", input };
+    const ask = { resource: "shop", call: "POST /ask" };
+    const refusal = /`tx\.startSaga` or `hf\.withCommit`.*`outsideTransaction`/;
+    for (const start of [() => hf.startSaga(booking, run), () => hf.saga("booking", run)]) {
+      await assert.rejects(hf.transaction(undefined, start as () => unknown), refusal);
+      await assert.rejects(hf.outbox(undefined, db.pool, { ask }, start as () => unknown), refusal);
+    }
+    await assert.rejects(hf.get(run.gid), { code: "no_such_transaction" });
+    await hf.transaction(undefined, () => outsideTransaction(() => hf.startSaga(booking, run)));
+    assert.equal((await node.settle(run.gid)).state, "committed");
   });
 });
 

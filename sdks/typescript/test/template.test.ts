@@ -125,9 +125,9 @@ test("a template is refused where it would not be one", async () => {
   );
 });
 
-test("without the option a string is a template, with one warning that does not quote it", async (t) => {
+test("a string that is a template gets one warning, which does not quote it", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => undefined);
-  await new Handfast(node.url).transaction(undefined, async (tx) => {
+  await new Handfast(node.url, { literalStrings: false }).transaction(undefined, async (tx) => {
     await pay(tx);
     const safe = [template("{{pay.id}}"), escapeTemplate("{{pay}}")];
     assert.deepEqual(await echo(tx, "safe", safe), [7, "{{pay}}"]);

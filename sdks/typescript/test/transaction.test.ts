@@ -1,7 +1,14 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 
-import { AbortedError, Decimal, Handfast, type Transaction, UnknownError } from "../src/index.js";
+import {
+  AbortedError,
+  Decimal,
+  Handfast,
+  type Transaction,
+  UnknownError,
+  template,
+} from "../src/index.js";
 import { startNode } from "../src/testing.js";
 import { until } from "./support/http.js";
 import { echoService } from "./support/service.js";
@@ -21,9 +28,13 @@ test("a whole transaction gets a gid, and its outputs keep their digits", async 
   assert.throws(() => done.output("b"), RangeError);
 });
 
-test("a number that the node would round is refused", async () => {
-  const input = { price: new Decimal("0.12345678901234567891") };
-  await assert.rejects(hf.run({ input }), /`input.price`: send it as a string/);
+test("a number in an input or a body arrives with all its digits", async () => {
+  const input = { price: new Decimal("99999999999999.99"), id: 2n ** 70n };
+  const body = [template("{{input.price}}"), template("{{input.id}}"), input.price, input.id];
+  const branch = { name: "a", resource: "shop", kind: "step" } as const;
+  const { gid } = await hf.run({ input, branches: [{ ...branch, do: { call: "POST /a", body } }] });
+  const sent = "99999999999999.99,1180591620717411303424";
+  assert.equal(service.of(gid)[0]?.body, `[${sent},${sent}]`);
 });
 
 test("a saga runs with its input", async () => {

@@ -1,7 +1,12 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 
-import { Handfast, type Transaction, type TransactionOptions } from "../src/index.js";
+import {
+  Handfast,
+  type Transaction,
+  type TransactionOptions,
+  outsideTransaction,
+} from "../src/index.js";
 import { type TestNode, startNode } from "../src/testing.js";
 import { needsMysql, needsPostgres, newMysql, newPostgres } from "./support/databases.js";
 import { until } from "./support/http.js";
@@ -67,6 +72,16 @@ for (const [dialect, needs, create] of [
       const done = await Promise.all([cross(1, 2), cross(2, 1)]);
       assert.ok(done.some(({ gid }) => gid.includes(":try")));
       assert.deepEqual([await count(1), await count(2)], [2, 2]);
+    });
+
+    test("`wait` follows the tries, and a block gets the outcome of its own", async () => {
+      const hf = node.client;
+      await hf.retry("followed", async (tx) => {
+        if (tx.gid === "followed") await outsideTransaction(conflict);
+      });
+      const { outcome, gid } = await hf.wait("followed");
+      assert.deepEqual([outcome, gid], ["committed", "followed:try2"]);
+      await assert.rejects(hf.transaction("followed", String), { name: "AbortedError" });
     });
 
     if (dialect === "mysql") {

@@ -105,7 +105,6 @@ describe("withCommit", needsPostgres, () => {
         [start({ gid: filled }), /no templates/],
         [start({ input: { a: filled } }), /no template/],
         [start({ input: [1] }), /must be an object/],
-        [start({ input: { a: 2n ** 64n } }), /would round/],
         [start({ input: { a: "é".repeat(524_288) } }), /at most 1048576/],
         [start({ lables: {} }), /write `labels`/],
         [start({ labels: nine }), /at most 8/],

@@ -26,10 +26,13 @@ async function stoppedNode(t: TestContext) {
 test("workers, served sagas and consumers start without the node", async (t) => {
   const warnings = collectWarnings(t, "HANDFAST_NODE_DOWN");
   const node = await stoppedNode(t);
-  const hf = new Handfast(node.url, { startWithoutNode: true, failFast: true });
+  const hf = new Handfast(node.url, { failFast: true });
   const step = steps({ pool: {} as Pool, secret: false });
   step.mount(step.saga("served", { version: 1, resource: "shop" }).wait("a", { delay: "1s" }));
-  await assert.rejects(step.register(new Handfast(node.url, { timeoutMs: 0 })), UnreachableError);
+  await assert.rejects(
+    step.register(new Handfast(node.url, { timeoutMs: 0, startWithoutNode: false })),
+    UnreachableError,
+  );
 
   assert.deepEqual(await step.register(hf), { newer: [] });
   await using worker = await hf.worker(order()).start();

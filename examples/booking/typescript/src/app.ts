@@ -21,7 +21,7 @@ const rule: KeyRule = {
   leaseMs: 5000,
 };
 app.use(express.json({ verify: keepBody }));
-app.use(idempotency(hf, { service: "booking", rules: [rule] }));
+app.use(idempotency(hf, { service: "booking", caller: ["nobody"], rules: [rule] }));
 
 const Id = z.guid().toLowerCase();
 const Text = z.string().regex(/^[ -\u{10ffff}]{1,64}$/u, "must be 1 to 64 printable characters");

@@ -8,6 +8,7 @@ import { exactBranch } from "../request.js";
 import type { AnySaga } from "../sagas/saga.js";
 import { type SagaStart, type StartFields, startInBlock } from "../sagas/start-branch.js";
 import type { Block } from "../session/block.js";
+import { watchLoadedDrivers } from "../session/driver-classes.js";
 import type { Savepoint } from "../session/savepoints.js";
 import type { Scope } from "../session/scope.js";
 import { followTrails } from "../session/trail.js";
@@ -47,7 +48,8 @@ export class Additions {
     readonly block: Block,
     private readonly strings: Strings,
   ) {
-    block.takesBranches = true;
+    block.takesBranches = block.refusesWrites = true;
+    watchLoadedDrivers();
   }
 
   /** Whether a call has failed, or has come too late. */
@@ -148,7 +150,7 @@ export class Additions {
 
   #sealNow(): Promise<unknown> | undefined {
     this.#isOver = true;
-    this.block.takesBranches = false;
+    this.block.takesBranches = this.block.refusesWrites = false;
     this.#stopTrails?.();
     this.#stopTrails = undefined;
     const busy = this.#connections.map((one) => one.seal()).filter((one) => one !== undefined);

@@ -103,7 +103,6 @@ export async function runOutbox<P extends Joinable, T>(
   if (earlier) return earlier;
   const progress: Progress<T> = {};
   const block = new Block();
-  if (transport.defaults.enforceNestedLocks) block.enforceLocks();
   const additions = new Additions(open, block, transport.strings);
   const outbox: Outbox & StartsSagas = {
     gid: open.gid,

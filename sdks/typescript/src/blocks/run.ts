@@ -25,7 +25,6 @@ export class Run {
     private readonly member: Member,
     private readonly named: ReadonlyMap<string, string> = new Map(),
   ) {
-    if (member.transport.defaults.enforceNestedLocks) this.#block.enforceLocks();
     this.additions = new Additions(member, this.#block, member.transport.strings);
   }
 

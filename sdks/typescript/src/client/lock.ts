@@ -4,7 +4,6 @@ import { hostname } from "node:os";
 
 import { Backoff } from "../link/backoff.js";
 import { ProblemError, UnknownError, messageOf } from "../errors.js";
-import { warn } from "../log.js";
 import { waitSignal } from "../workers/step-signal.js";
 import { type Call, type Transport, escape } from "../link/transport.js";
 import type * as wire from "../wire.js";
@@ -115,11 +114,16 @@ export class Lease implements AsyncDisposable {
     return (this.#released ??= this.held ? this.#letGo() : Promise.resolve(false));
   }
 
-  /** Releases the lock, and warns if it was lost: to throw would hide the block's own error. */
+  /**
+   * Releases the lock.
+   *
+   * @throws LeaseLostError if it was lost, unless {@link release} has reported that. If the scope
+   * has thrown too, JavaScript puts both errors into a `SuppressedError`.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
     const isReported = this.#released !== undefined;
-    const wasHeld = await this.release();
-    if (!wasHeld && !isReported) warn("HANDFAST_LOCK_LOST", messageOf(this.#lost.signal.reason));
+    await this.release();
+    if (!isReported) this.#lost.signal.throwIfAborted();
   }
 
   async #letGo(): Promise<boolean> {

@@ -120,6 +120,8 @@ export function orThrow(outcome: Outcome): Committed {
 interface PollOptions extends Pick<CallOptions, "timeoutMs" | "signal"> {
   /** Whether a gid that the node does not know may still appear. */
   mayBeMissing?: boolean;
+  /** Whether a later try of `retry` counts. A block must not take another's commit for its own. */
+  followsTries?: boolean;
 }
 
 /**
@@ -131,7 +133,7 @@ interface PollOptions extends Pick<CallOptions, "timeoutMs" | "signal"> {
 export async function poll(
   transport: Transport,
   gid: string,
-  { timeoutMs = transport.timeoutMs, signal: own, mayBeMissing }: PollOptions,
+  { timeoutMs = transport.timeoutMs, signal: own, mayBeMissing, followsTries }: PollOptions,
   isEnough = (outcome: Outcome): boolean => outcome.outcome !== "unknown",
 ): Promise<Outcome> {
   const signal = waitSignal(own);
@@ -142,12 +144,13 @@ export async function poll(
     const isMissing = mayBeMissing && refusal?.code === "no_such_transaction";
     if (refusal && !isMissing) throw new ProblemError(refusal);
     const found = call.answer?.json as wire.Transaction | undefined;
-    if (found?.gid === gid && found.restarted_as) {
-      const limits = { timeoutMs: backoff.left(), signal };
-      return poll(transport, found.restarted_as, limits, isEnough).catch((cause: unknown) => {
+    const nextTry = found?.restarted_as ?? (followsTries ? found?.later_try : undefined);
+    if (found?.gid === gid && nextTry) {
+      const limits = { timeoutMs: backoff.left(), signal, followsTries };
+      return poll(transport, nextTry, limits, isEnough).catch((cause: unknown) => {
         // The next try may not have begun yet, or may have committed and be forgotten.
         if (!(cause instanceof ProblemError)) throw cause;
-        return unknown(transport, gid, `it was restarted: ${cause.message}`, { cause });
+        return unknown(transport, gid, `it has a later try: ${cause.message}`, { cause });
       });
     }
     const why = isMissing ? "it has not appeared at the node yet" : call.why;

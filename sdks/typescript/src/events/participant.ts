@@ -10,12 +10,12 @@ import { createHash } from "node:crypto";
 import * as barrier from "../barrier.js";
 import { checkName } from "../call.js";
 import type { Handfast } from "../client.js";
-import { confine, type ConnectionOf, type Pool, text, transaction } from "../database.js";
+import { type ConnectionOf, type Pool, text, transaction } from "../database.js";
 import { parseJson, stringifyJson } from "../json.js";
 import { Backoff } from "../link/backoff.js";
 import { reasonOf, warn } from "../log.js";
-import { refuseRounding } from "../request.js";
 import { verdict } from "../handlers/answers.js";
+import { handlerTransaction } from "../handlers/joined-work.js";
 import { template } from "../fields/template.js";
 import type * as wire from "../wire.js";
 import { checkEvent } from "./losses.js";
@@ -93,9 +93,9 @@ export class Participant<P extends Pool> {
     // The gid also begins the ids of the emitted events. All SDKs compute the same.
     const hash = createHash("sha256").update(`${this.name}\0${event.source}\0${event.id}`);
     const gid = `event-${hash.digest("hex").slice(0, 32)}`;
-    const settled = await transaction(this.pool, (db) =>
+    const settled = await handlerTransaction(this.pool, (db, run) =>
       barrier.run(db, { gid, branch: this.name, kind: "do" }, async () => {
-        const emitted = await confine(db, async (db) => handler(event, db));
+        const emitted = await run((db) => handler(event, db));
         return { result: "done", answer: this.#stored(event, emitted) };
       }),
     );
@@ -116,8 +116,8 @@ export class Participant<P extends Pool> {
     if (!call || replyTo === undefined) {
       throw new BadMessage("the message has no header `handfast-reply-to`, so pass it to `handle`");
     }
-    const settled = await transaction(this.pool, (db) =>
-      barrier.run(db, call, () => verdict(async () => confine(db, (db) => work(command, db)))),
+    const settled = await handlerTransaction(this.pool, (db, run) =>
+      barrier.run(db, call, () => verdict(() => run((db) => work(command, db)))),
     );
     if (settled.result === "late" || settled.result === "accepted") return undefined;
     const isDone = settled.result === "done" || settled.result === "empty";
@@ -182,7 +182,6 @@ export class Participant<P extends Pool> {
     }
     const events = emitted.map(({ stream, type, data = null }) => ({ stream, type, data }));
     for (const event of events) checkEvent(event);
-    if (this.options.publishTo) refuseRounding(events, "events");
     const stored = Buffer.from(stringifyJson(events));
     const bytes = stored.length + Buffer.byteLength(stringifyJson(aboutOf(cause)));
     if (bytes > BYTES_MAX && events.length > 0) {

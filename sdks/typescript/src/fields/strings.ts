@@ -243,8 +243,8 @@ export interface DefinitionOptions {
   /** Why it is stored, for the audit trail. */
   reason?: string;
   /**
-   * Replaces the client's explicit option; its `edition` does not count. Give `false` for a file,
-   * whose strings are templates.
+   * Whether plain strings are text. By default they are templates, as in a file, unless the
+   * client has an explicit `literalStrings: true`.
    */
   literalStrings?: boolean;
 }

@@ -6,4 +6,3 @@
 export { FROM_CLOCK, hasCurrentDate, markClockDefaults } from "./clock-defaults.js";
 export { LockedRows } from "./locked-rows.js";
 export { outputForNothing, unmarked } from "./nothing.js";
-export { mayTakeOutput, readsOnlyOtherFields } from "./undo-source.js";

@@ -10,7 +10,6 @@ export type Read = [sql: string, values?: unknown];
 export const ROW_LOCK = /^lock\b|\b(?:for\s+(?:no\s+key\s+)?(?:update|share)|lock\s+in\s+share)\b/i;
 /** These may give other rows or columns than the statement has locked. */
 const UNREPEATABLE = /\b(?:join|into|skip|select|limit(?![^]*\b(?:for|lock)\s))\b/i;
-const UPDATE = /^\s*update\s([^,?]+?)\sset\s[^]*?(?:\swhere\s([^]*?))?(?=\sreturning\s|$)/i;
 const SELECT = /^\s*select\s[^]*?\sfrom\s([^,]+?)(?:\swhere\s([^]*?))?(?=\s(?:order|limit|for)\s)/i;
 /** In a string or a comment, these would mislead the patterns. */
 const MARKS = /\?|\$\d|\b(?:from|where|returning|order|limit|for)\b/gi;
@@ -24,20 +23,19 @@ export function repeatedRead({ code, text }: Statement, values: unknown): Read |
   return isRepeatable ? [`SELECT * ${rest}`, values] : undefined;
 }
 
-/** The rows that still meet the `WHERE` of an update, or of a locking read in PostgreSQL. */
+/** The rows that still meet the `WHERE` of a locking read, in PostgreSQL. */
 export function readByCondition(
   { code, text }: Statement,
   values: unknown,
   dialect: Dialect,
 ): Read | undefined {
-  const isRead = dialect === "postgres" && ROW_LOCK.test(code);
-  const [head = "", table, where = "true"] = (isRead ? SELECT : UPDATE).exec(text) ?? [];
+  if (dialect !== "postgres") return undefined;
+  const [head = "", table, where = "true"] = SELECT.exec(text) ?? [];
   if (!table || text.match(MARKS)?.length !== code.match(MARKS)?.length) return undefined;
   const sql = `SELECT * FROM ${table} WHERE (${where}\n)`;
   if (UNREPEATABLE.test(head.replace(/\w+/, "")) || mayWrite({ code: sql })) return undefined;
   const all: unknown[] = Array.isArray(values) ? values : [];
-  if (dialect === "mysql") return [sql, all.slice(all.length - (where.match(/\?+/g)?.length ?? 0))];
   const used: unknown[] = [];
   const renumbered = sql.replace(/\$(\d+)/g, (_, at) => `$${used.push(all[Number(at) - 1])}`);
-  return [isRead ? `${renumbered} AND ${IS_LOCKED}` : renumbered, used];
+  return [`${renumbered} AND ${IS_LOCKED}`, used];
 }

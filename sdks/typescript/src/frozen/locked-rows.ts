@@ -1,8 +1,8 @@
 /**
  * The locks of a nested transaction do not keep out other tasks, which share its connection. So
- * their writes wait for its end, whichever rows they reach. But it may be awaiting such a write.
- * Therefore a write passes after a while, and the locked rows are compared before and after it.
- * After `enforceNestedLocks`, it waits without a limit.
+ * their writes wait for its end, whichever rows they reach. But a write that has lost its context
+ * may be the transaction's own. Therefore such a write passes after a while, and the locked rows
+ * are compared before and after it.
  */
 
 import { warn } from "../log.js";
@@ -13,7 +13,7 @@ import type { Scope } from "../session/scope.js";
 import type { Statement } from "../session/split.js";
 import { controlOf, mayWrite } from "../session/statements.js";
 
-/** A statement that may have taken locks. */
+/** A locking read. */
 interface Lock {
   statement: Statement;
   values: unknown;
@@ -28,26 +28,19 @@ interface Holder {
   call: Scope | undefined;
   /** Its first locking reads. One beyond `READS_MAX` stands for the rest. */
   reads: Lock[];
-  /** Likewise, its updates, functions and the like. */
-  writes: Lock[];
   wait?: "begun" | "overdue";
   /** Whether another task has changed the rows of its locking reads. */
   isStale?: boolean;
-  /** Whether one has changed rows that it has only updated, which is harmless for increments. */
-  mayBeStale?: boolean;
   hasWarned?: boolean;
 }
 
 const PATIENCE_MS = 1000;
-/** The most reads, and the most writes, of one holder whose rows are compared. */
+/** The most reads of one holder whose rows are compared. */
 const READS_MAX = 16;
 const PLAIN_INSERT = /^insert\b(?![^]*\bupdate\b)/i;
 const UNCHECKED =
   "a task has changed rows while another task's nested transaction has locks that cannot be " +
-  "checked: they share a connection, so call `enforceNestedLocks()` if the rows can be the same";
-const UPDATED_BY_BOTH =
-  "a nested transaction writes again after another task has changed a row that it had updated: " +
-  "if it writes a value that it read earlier, that change is lost, so call `enforceNestedLocks()`";
+  "checked: they share a connection, so run them in turn if the rows can be the same";
 /** How many rows the connection has updated or deleted, also through triggers and functions. */
 const CHANGED_ROWS = {
   postgres: "SELECT sum(n_tup_upd + n_tup_del) FROM pg_stat_xact_user_tables",
@@ -85,16 +78,10 @@ export class LockedRows {
       if (this.#find(savepoint)?.isStale) return true;
       if (PLAIN_INSERT.test(statement.code)) continue;
       const holder = this.#find(savepoint) ?? this.#add(savepoint, scope);
-      if (holder.mayBeStale && !holder.hasWarned) {
-        holder.hasWarned = true;
-        warn("HANDFAST_LOCKED_ROW", UPDATED_BY_BOTH);
-      }
-      const isRead = ROW_LOCK.test(statement.code);
-      const locks = isRead ? holder.reads : holder.writes;
-      if (locks.length > READS_MAX) continue;
-      const mayRepeat = isRead && locks.length < READS_MAX;
+      if (!ROW_LOCK.test(statement.code) || holder.reads.length > READS_MAX) continue;
+      const mayRepeat = holder.reads.length < READS_MAX;
       const repeated = mayRepeat ? repeatedRead(statement, values) : undefined;
-      locks.push({ statement, values, repeated });
+      holder.reads.push({ statement, values, repeated });
     }
     return false;
   }
@@ -127,35 +114,31 @@ export class LockedRows {
   async watch<T>(statements: Statement[], sender: Sender, send: () => Promise<T>): Promise<T> {
     const others = this.#open().filter((one) => !isOwn(one, sender) && statements.some(mayWrite));
     const checks = [];
-    for (const holder of others) checks.push(await this.#observe(holder, sender));
+    for (const holder of others) checks.push(await this.#observe(holder));
     const result = await send();
     for (const check of checks) await check();
     return result;
   }
 
   /** Reads the holder's rows, and returns the check for after the write. */
-  async #observe(holder: Holder, sender: Sender): Promise<() => Promise<void>> {
+  async #observe(holder: Holder): Promise<() => Promise<void>> {
     const { dialect } = this.driver;
-    const writes = mayBeOwn(holder, sender) ? [] : holder.writes;
-    const before = new Map<Read, { rows: string[]; isRead: boolean }>();
-    let isComplete = Math.max(holder.reads.length, writes.length) <= READS_MAX;
-    for (const { statement, values, repeated } of [...holder.reads, ...writes]) {
+    const before = new Map<Read, string[]>();
+    let isComplete = holder.reads.length <= READS_MAX;
+    for (const { statement, values, repeated } of holder.reads) {
       const read = repeated ?? readByCondition(statement, values, dialect);
       const rows = read && (await this.#rows(read));
-      const isRead = ROW_LOCK.test(statement.code);
-      // An update may have taken its rows out of its own condition.
-      if (rows && (repeated || rows.length > 0)) before.set(read, { rows, isRead });
+      // The transaction's updates may have taken the rows out of the condition.
+      if (rows && (repeated || rows.length > 0)) before.set(read, rows);
       else isComplete = false;
     }
     const count = async () => (await this.#rows([CHANGED_ROWS[dialect]]))?.join();
     const mayWarn = !isComplete && !holder.hasWarned;
     const counted = mayWarn && (await count());
     return async () => {
-      for (const [read, { rows, isRead }] of before) {
+      for (const [read, rows] of before) {
         const after = new Set(await this.#rows(read));
-        if (rows.every((row) => after.has(row))) continue;
-        if (isRead) holder.isStale = true;
-        else holder.mayBeStale = true;
+        if (!rows.every((row) => after.has(row))) holder.isStale = true;
       }
       if (!mayWarn || (counted && counted === (await count()))) return;
       holder.hasWarned = true;
@@ -164,8 +147,8 @@ export class LockedRows {
   }
 
   #blocks(holder: Holder, sender: Sender): boolean {
-    if (mayBeOwn(holder, sender) && holder.reads.every((one) => one.repeated)) return false;
-    if (sender.scope?.enforcesLocks && !mayBeOwn(holder, sender)) return true;
+    if (!mayBeOwn(holder, sender)) return true;
+    if (holder.reads.every((one) => one.repeated)) return false;
     if (!holder.wait) {
       holder.wait = "begun";
       this.startTimer(() => {
@@ -188,7 +171,7 @@ export class LockedRows {
     let span = scope;
     while (span && span.kind !== "span") span = span.parent;
     const call = savepoint.call ?? span;
-    const holder: Holder = { savepoint, call, reads: [], writes: [] };
+    const holder: Holder = { savepoint, call, reads: [] };
     this.#holders.push(holder);
     return holder;
   }

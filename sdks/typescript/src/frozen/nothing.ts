@@ -1,4 +1,7 @@
-/** The output of a function that has returned nothing. It depends on the saga's conditions. */
+/**
+ * The output of a function that has returned nothing, in a version that was stored without an
+ * edition. The conditions of such a version may take null for a step that has not run.
+ */
 
 import type * as wire from "../wire.js";
 

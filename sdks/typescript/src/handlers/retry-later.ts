@@ -8,7 +8,7 @@ import { msOf } from "../fields/durations.js";
  */
 export class RetryLater extends Error {
   override readonly name = "RetryLater";
-  /** The least wait. The node keeps it between 100 ms and 5 minutes. */
+  /** The least wait. The node keeps to it, up to the run's deadline. */
   readonly afterMs: number;
 
   /**
@@ -21,7 +21,7 @@ export class RetryLater extends Error {
       throw new TypeError('`after` is no duration: use milliseconds from 0, or a text like "30s"');
     }
     super(message ?? `call again after ${ms} ms`);
-    // The node shortens a long wait, but cannot read every number.
+    // A larger number would be written with an exponent, which the node does not read.
     this.afterMs = Math.min(Math.ceil(ms), Number.MAX_SAFE_INTEGER);
   }
 }

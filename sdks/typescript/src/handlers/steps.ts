@@ -7,7 +7,7 @@ import type { CallHook } from "./call-hook.js";
 import { BadCall, type ServiceCall } from "../call.js";
 import type { Handfast } from "../client.js";
 import type { ConnectionOf, Pool } from "../database.js";
-import { type Edition, defaultsOf } from "../edition.js";
+import { type Edition, checkEdition } from "../edition.js";
 import { TooLateError } from "../errors.js";
 import { readFence } from "../fence.js";
 import { runHandler } from "./handler-work.js";
@@ -21,18 +21,21 @@ import type { SagaSettings } from "../sagas/types.js";
 import { listSecrets } from "./signature.js";
 import { replyOf } from "../client/waiting.js";
 
+const POOL_ALWAYS_JOINS =
+  "`joinPool: false` would repeat a handler's writes in each attempt: remove it, and wrap the " +
+  "writes that must commit by themselves in `outsideTransaction`";
+
 /** The settings of a service's handlers. */
 export interface StepOptions<P extends Pool> extends CallSettings {
-  /** Turns on `joinPool` and `enforceNestedLocks`. Each saga has an edition of its own. */
+  /** Has no effect. */
   readonly edition?: Edition;
-  /** The database that the work changes. It has the table `handfast_barrier`. */
-  readonly pool: P;
   /**
-   * Whether queries on `pool` in `handler` and `finish` run in the call's transaction, as they do
-   * in a saga's transaction step. Otherwise they commit by themselves, in each attempt.
-   * Default: true only with `edition`.
+   * The database that the work changes. It has the table `handfast_barrier`. While a function
+   * runs, its queries on this pool are part of the call's transaction.
    */
-  readonly joinPool?: boolean;
+  readonly pool: P;
+  /** Has no effect. */
+  readonly joinPool?: true;
   /** The path below which the functions of sagas are served. Default `/handfast/sagas`. */
   readonly sagaPrefix?: string;
   /** Runs around each call of a function, for tracing and error reporting. */
@@ -100,16 +103,12 @@ export function makeSteps<P extends Pool, R extends object, H>(
 ): Steps<P, R, H> {
   warnOfUnknownOptions("steps", options);
   if (options.secret !== false) listSecrets(options.secret);
-  const { pool, aroundCall, edition } = options;
-  const defaults = defaultsOf(edition, "`steps`");
-  const callOptions = { aroundCall, enforcesLocks: defaults.enforceNestedLocks };
-  const mounted = new Mounted(pool, options.sagaPrefix ?? "/handfast/sagas", callOptions);
+  checkEdition(options.edition, "`steps`");
+  if ((options.joinPool as unknown) === false) throw new TypeError(POOL_ALWAYS_JOINS);
+  const { pool, aroundCall } = options;
+  const mounted = new Mounted(pool, options.sagaPrefix ?? "/handfast/sagas", { aroundCall });
   // `pool` may be a getter, so each call reads it again.
-  const handlerOptions = () => ({
-    ...callOptions,
-    pool: options.pool,
-    joinPool: options.joinPool ?? defaults.joinPool,
-  });
+  const handlerOptions = () => ({ aroundCall, pool: options.pool });
   return {
     saga: (name, settings) => new Saga(new Declaration(name, settings, mounted.prefix)),
     mount(...sagas) {
@@ -117,7 +116,7 @@ export function makeSteps<P extends Pool, R extends object, H>(
       const answer = accepting(options, (call, body, { path }) => mounted.check(call, body, path));
       return adapt(answer, (path) => mounted.route(path) !== undefined);
     },
-    register: (hf) => registerAtStartUp(hf.transport, [...mounted.sagas.values()], edition),
+    register: (hf) => registerAtStartUp(hf.transport, [...mounted.sagas.values()]),
     handler: (work, { fenced = false } = {}) =>
       adapt(
         accepting(options, (call, bytes, { request, headers }) => {

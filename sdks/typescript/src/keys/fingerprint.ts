@@ -4,6 +4,7 @@ import { createHash, type Hash } from "node:crypto";
 
 import type { Incoming } from "../handlers/incoming.js";
 import { JOIN } from "../joining/headers.js";
+import type { BeginKey } from "../wire.js";
 import { at, type Canonical, canonical } from "./canonical.js";
 import type { Rule } from "./rule.js";
 
@@ -46,12 +47,12 @@ export function ofRoute(method: string, path: string): Record<string, string> {
   return { method: named(sha256(method)), path: named(sha256(path)) };
 }
 
-/** Who sends a request. `undefined` if it has none of the headers that the rule names. */
-export function callerOf(rule: Rule, headers: Headers): string | undefined {
+/** Who sends a request. `undefined` if it has none of these headers. */
+export function callerOf(sources: readonly string[], headers: Headers): string | undefined {
   const cookies = (headers.get("cookie") ?? "").split(";").map((cookie) => cookie.trim());
   const digest = sha256("");
   let isKnown = false;
-  for (const source of rule.caller) {
+  for (const source of sources) {
     const cookie = /^cookie:\s*(.+)$/i.exec(source)?.[1];
     const name = cookie ?? source.toLowerCase();
     let values: string[];
@@ -72,6 +73,20 @@ export function callerOf(rule: Rule, headers: Headers): string | undefined {
     }
   }
   return isKnown ? named(digest) : undefined;
+}
+
+/**
+ * The callers of a `:begin`. Version 0.6.0 told callers apart by two headers unless it was told
+ * otherwise, and a key that it has stored must not run again.
+ */
+export function callersOf(
+  rule: Rule,
+  user: string | undefined,
+  headers: Headers,
+): Pick<BeginKey, "caller" | "former_caller"> {
+  const caller = user ?? callerOf(rule.caller, headers);
+  const former = callerOf(["authorization", "cookie"], headers);
+  return former === caller ? { caller } : { caller, former_caller: former ?? "" };
 }
 
 /** The caller for an authenticated user. No digest of {@link callerOf} begins with this byte. */

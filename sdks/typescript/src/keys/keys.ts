@@ -3,11 +3,12 @@
 import { BadCall, readKey } from "../call.js";
 import type { Handfast } from "../client.js";
 import { messageOf, ProblemError } from "../errors.js";
+import { temporaryErrorOf } from "../handlers/error-response.js";
 import { BadBody, type Incoming } from "../handlers/incoming.js";
 import { hasCode } from "../link/retry.js";
 import { warn } from "../log.js";
 import type * as wire from "../wire.js";
-import { callerOf, callerOfUser, fingerprint, ofRoute, splitPath } from "./fingerprint.js";
+import { callerOfUser, callersOf, fingerprint, ofRoute, splitPath } from "./fingerprint.js";
 import { refuse } from "./refusal.js";
 import { relay } from "./relay.js";
 import { compile, compileExempt, decoded, type KeyRule, type Rule } from "./rule.js";
@@ -36,17 +37,22 @@ export interface KeyOptions<R = object> {
   readonly rules?: readonly KeyRule[];
   /**
    * Returns the id of the request's authenticated user. That id alone then tells callers apart, so a
-   * retry with a renewed token gets the stored response. Without an id, the rule's `caller` applies.
-   * The id must be unique across tenants, as in `tenant/id`.
+   * retry with a renewed token gets the stored response. Without an id, `caller` applies, or else
+   * the `Authorization` header. The id must be unique across tenants, as in `tenant/id`.
    */
   readonly user?: (request: R) => UserId | Promise<UserId>;
+  /**
+   * The headers that identify the caller, unless a rule names others; `cookie:session` is one
+   * cookie. With `["nobody"]`, all requests share one set of keys. Give this or `user`.
+   */
+  readonly caller?: readonly string[];
   /** Routes that pass untouched, such as `POST /login`. They are written like a rule's `route`. */
   readonly exempt?: readonly string[];
   /** Gets the errors of the node and of handlers that threw. Default: `console.error`. */
   readonly onError?: (error: unknown) => void;
   /**
-   * Whether a handler's uncaught `lock_held` gets 409 and `busy` 429, so that a retry runs the whole
-   * request again. Default: true only if the client has an `edition`.
+   * Whether the middleware responds to a handler's uncaught `lock_held` and `busy`, as
+   * `errorHandler` and `errorResponse` do. Default true.
    */
   readonly errorHandler?: boolean;
 }
@@ -68,16 +74,24 @@ export class Keys<R extends object = object> {
   #hasWarnedOfNoUser = false;
 
   constructor(hf: Handfast, options: KeyOptions<R>) {
-    const { service, rules = [], user, exempt = [], onError, errorHandler } = options;
+    const {
+      service,
+      rules = [],
+      user,
+      caller,
+      exempt = [],
+      onError,
+      errorHandler = true,
+    } = options;
     if (user !== undefined && typeof user !== "function") {
       throw new TypeError("`user` must be a function that returns the id of a request's user");
     }
     this.#user = user;
     this.#isExempt = compileExempt(exempt);
-    this.#hasErrorHandler = errorHandler ?? hf.transport.defaults.errorHandler;
+    this.#hasErrorHandler = errorHandler;
     const log = (error: unknown): void => console.error("handfast: idempotency keys:", error);
     this.#store = new Store(hf.transport, service, onError ?? log);
-    this.#ruleOf = compile(rules);
+    this.#ruleOf = compile(rules, { caller, hasUser: user !== undefined });
   }
 
   /** Whether the option `errorHandler` applies, which each framework implements in its own way. */
@@ -124,7 +138,7 @@ export class Keys<R extends object = object> {
     work: () => Promise<Response>,
   ): Promise<Response> {
     const user = await this.#userOf(incoming);
-    const asked = await read(rule, incoming, user ?? callerOf(rule, incoming.headers));
+    const asked = await read(rule, incoming, callersOf(rule, user, incoming.headers));
     if (asked instanceof Response) return asked;
     let begun: wire.BegunKey;
     try {
@@ -152,6 +166,12 @@ export class Keys<R extends object = object> {
     try {
       const response = await work();
       if (user === undefined) this.#warnOfNoUser(incoming, response);
+      const cause = temporaryErrorOf(response);
+      if (cause && !mayRunAgain(rule, run, response)) {
+        await run.finish("unknown");
+        response.body?.cancel().catch(() => undefined);
+        return refuse(rule, "key_unknown", interruptedBy(cause));
+      }
       const end = run.end ?? endOf(rule, incoming.path, response);
       if (end === "done" || end === "failed") return await relay(rule, run, end, response);
       await run.finish(end);
@@ -175,7 +195,7 @@ export class Keys<R extends object = object> {
     if (rule.ifRunning !== "accept" || !key) return refuse(rule, "no_such_key", NO_REQUEST);
     const look = {
       fingerprint: ofRoute(method, path),
-      caller: (await this.#userOf(incoming)) ?? callerOf(rule, incoming.headers),
+      ...callersOf(rule, await this.#userOf(incoming), incoming.headers),
       look: true,
     };
     try {
@@ -190,6 +210,19 @@ export class Keys<R extends object = object> {
   }
 }
 
+/** A handler may have charged before it met a lock, so only the application can allow a repeat. */
+function mayRunAgain(rule: Rule, run: Run, { status }: Response): boolean {
+  if (run.end) return run.end === "retry";
+  return rule.ifUnknown === "run" || rule.retry.includes(status);
+}
+
+function interruptedBy(code: string): string {
+  return (
+    `The request was interrupted by \`${code}\`, and may be partly done. If its handler is safe ` +
+    'to repeat, the service can allow that with `ifUnknown: "run"` in its rule.'
+  );
+}
+
 interface Asked {
   key: string;
   begin: wire.BeginKey;
@@ -200,11 +233,11 @@ interface Asked {
 async function read(
   rule: Rule,
   incoming: Incoming,
-  caller: string | undefined,
+  callers: ReturnType<typeof callersOf>,
 ): Promise<Asked | Response> {
   try {
     const key = readKey(incoming.headers, rule.keyHeader);
-    if (caller === undefined && rule.callerRequired) {
+    if (callers.caller === undefined && rule.callerRequired) {
       const detail = `The request has none of these: ${rule.caller.join(", ")}.`;
       return refuse(rule, "caller_missing", detail);
     }
@@ -215,7 +248,7 @@ async function read(
     );
     const begin = {
       fingerprint: parts,
-      caller,
+      ...callers,
       lease_ms: rule.leaseMs,
       retain_ms: rule.retainMs,
       wait_ms: rule.waitMs,

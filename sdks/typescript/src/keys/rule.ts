@@ -8,7 +8,10 @@ export interface KeyRule {
   readonly keyRequired?: boolean;
   /** The header with the key. Default `Idempotency-Key`. */
   readonly keyHeader?: string;
-  /** The headers that identify the caller; `cookie:session` is one cookie. */
+  /**
+   * The headers that identify the caller; `cookie:session` is one cookie. With `["nobody"]`, all
+   * requests share one set of keys. Default: the middleware's `caller`.
+   */
   readonly caller?: readonly string[];
   /** Whether requests with none of these are refused. By default they count as one caller. */
   readonly callerRequired?: boolean;
@@ -59,7 +62,7 @@ const DEFAULTS: Filled = {
   route: "",
   keyRequired: false,
   keyHeader: "Idempotency-Key",
-  caller: ["authorization", "cookie"],
+  caller: [],
   callerRequired: false,
   headers: [],
   fields: [],
@@ -83,9 +86,34 @@ const METHOD =
 const HEADER = /^[\w!#$%&'*+.^`|~-]+$/;
 const COOKIE = /^cookie:\s*[^\s=;,]+$/i;
 
-/** Checks the rules, and returns the function that finds the rule of a request. */
-export function compile(given: readonly KeyRule[]): (method: string, path: string) => Rule {
-  const [rules, fallback] = [given.map(check), check({})];
+const NOBODY = "nobody";
+const NO_CALLER =
+  "idempotency keys need to know who the caller is, or one client could get another's response, " +
+  "and a repeat could run again: give the option `user`, a function that returns the user's id; " +
+  'or name the headers, as in `caller: ["x-api-key"]`; or say `caller: ["nobody"]`';
+
+/** Who the callers are, for requests whose rule does not say. */
+export interface Callers {
+  readonly caller: readonly string[] | undefined;
+  readonly hasUser: boolean;
+}
+
+/**
+ * Checks the rules, and returns the function that finds the rule of a request.
+ *
+ * @throws TypeError also if some requests have no declared caller.
+ */
+export function compile(
+  given: readonly KeyRule[],
+  callers: Callers,
+): (method: string, path: string) => Rule {
+  const forAllRoutes = given.find(({ route }) => !route)?.caller;
+  // Never cookies, because any of them can change between two attempts.
+  const besideUser = callers.hasUser ? ["authorization"] : undefined;
+  const caller = callers.caller ?? forAllRoutes ?? besideUser;
+  if (!caller) throw new TypeError(NO_CALLER);
+  const rules = given.map((rule) => check({ ...rule, caller: rule.caller ?? caller }));
+  const fallback = check({ caller });
   for (const [index, rule] of rules.entries()) {
     const earlier = rules.slice(0, index).find((other) => hides(other, rule));
     if (earlier) {
@@ -150,6 +178,7 @@ function check(given: KeyRule): Rule {
     each(field, [rule[field]].flat(), (one) => HEADER.test(one), "is not the name of a header");
   }
   const isSource = (one: string): boolean => HEADER.test(one) || COOKIE.test(one);
+  if (!Array.isArray(rule.caller)) throw bad(rule, "caller", "it must be a list of headers");
   each("caller", rule.caller, isSource, "is not the name of a header or of one cookie");
   each("fields", rule.fields, (one) => one.startsWith("/"), "does not begin with `/`");
   for (const field of ["keep", "retry"] as const) {
@@ -160,10 +189,14 @@ function check(given: KeyRule): Rule {
   if (names.length > 24 || names.some((one) => Buffer.byteLength(one) > 150)) {
     throw bad(rule, "fields", "with `headers`, 24 names of 150 bytes fit");
   }
-  if (rule.callerRequired && rule.caller.length === 0) {
-    throw bad(rule, "caller", "it is empty, but a caller is required");
+  const caller = rule.caller.filter((one: string) => one.toLowerCase() !== NOBODY);
+  if (caller.length > 0 && caller.length < rule.caller.length) {
+    throw bad(rule, "caller", "`nobody` cannot stand beside a header");
   }
-  return { ...rule, ...route(rule) };
+  if (rule.callerRequired && caller.length === 0) {
+    throw bad(rule, "caller", "it names no header, but a caller is required");
+  }
+  return { ...rule, caller, ...route(rule) };
 }
 
 function route(rule: Filled): Pick<Rule, "method" | "parts"> {

@@ -24,7 +24,7 @@ import {
   readWhole,
 } from "./responses.js";
 import { waitSignal } from "../workers/step-signal.js";
-import { type Defaults, type Edition, defaultsOf } from "../edition.js";
+import { type Edition, checkEdition } from "../edition.js";
 import { Strings } from "../fields/strings.js";
 import { needsNode, testMode } from "../blocks/test-mode.js";
 import type * as wire from "../wire.js";
@@ -45,7 +45,7 @@ export interface Trace {
 
 /** The settings of a client. */
 export interface ClientOptions {
-  /** Chooses all recommended defaults. It never changes a definition that the client stores. */
+  /** Has no effect. */
   edition?: Edition;
   /** The bearer token, if the node wants one. */
   token?: string;
@@ -55,12 +55,12 @@ export interface ClientOptions {
   timeoutMs?: number;
   /**
    * Keeps plain strings from being read as templates, so that a customer's `{{` stays text. Only
-   * `template(…)` then refers to the input and to outputs. Default: true only with `edition`.
+   * `template(…)` then refers to the input and to outputs. Default true.
    */
   literalStrings?: boolean;
   /**
    * While the node is down, a worker's `start`, `register` of `steps`, and the creation of a
-   * consumer group return, and go on in the background. Default: true only with `edition`.
+   * consumer group return, and go on in the background. Default true.
    */
   startWithoutNode?: boolean;
   /**
@@ -185,8 +185,6 @@ export class Transport {
   readonly timeoutMs: number;
   /** Writes the strings of requests, as `literalStrings` says. */
   readonly strings: Strings;
-  /** For the SDK's own use: the defaults of the client's edition. */
-  readonly defaults: Defaults;
   /** How the gids begin that the client makes; empty until the node has refused one. */
   gidPrefix = "";
   readonly #options: ClientOptions;
@@ -195,10 +193,10 @@ export class Transport {
 
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
     this.#options = { ...options };
-    this.defaults = defaultsOf(options.edition, "the client");
+    checkEdition(options.edition, "the client");
     this.#token = tokenOf(options.token, options.tokenFile);
     this.timeoutMs = options.timeoutMs ?? 10_000;
-    this.strings = new Strings(options.literalStrings ?? this.defaults.literalStrings);
+    this.strings = new Strings(options.literalStrings ?? true);
     if (!(this.timeoutMs >= 0)) throw new TypeError("`timeoutMs` must be zero or more");
     this.addresses = new Addresses(urls, (base, signal) =>
       this.#fetch(`${base}/healthz`, { signal }),
@@ -291,19 +289,14 @@ export class Transport {
     return token ? { authorization: `Bearer ${token}` } : {};
   }
 
-  /** For the SDK's own use: the client's option `edition`. */
-  get edition(): Edition | undefined {
-    return this.#options.edition;
-  }
-
-  /** For the SDK's own use: only the explicit option counts, so an edition changes no definition. */
+  /** For the SDK's own use: only the explicit option counts, as definitions come from files too. */
   get hasLiteralDefinitions(): boolean {
     return this.#options.literalStrings ?? false;
   }
 
   /** For the SDK's own use: the client's option `startWithoutNode`. */
   get startsWithoutNode(): boolean {
-    return this.#options.startWithoutNode ?? this.defaults.startWithoutNode;
+    return this.#options.startWithoutNode ?? true;
   }
 
   /** For the SDK's own use: the client's option `failFast`. */

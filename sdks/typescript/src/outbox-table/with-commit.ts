@@ -3,7 +3,6 @@
 import { currentParent } from "../parent.js";
 import { refuseEmptying } from "../json.js";
 import type { Transport } from "../link/transport.js";
-import { refuseRounding } from "../request.js";
 import { RunHandle } from "../sagas/handle.js";
 import type { AnySaga } from "../sagas/saga.js";
 import type { Accepted } from "../sagas/schema.js";
@@ -106,5 +105,4 @@ function checkInput(input: unknown): void {
     throw new TypeError("`input` must be an object: put the value into one of its fields");
   }
   refuseEmptying(input, "input");
-  refuseRounding(input, "input");
 }

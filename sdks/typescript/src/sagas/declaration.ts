@@ -1,10 +1,9 @@
 /** A saga in code without its types: checks what is declared, and builds the definition. */
 
-import { type ServiceCall, textKeyOf, uuidKeyOf } from "../call.js";
 import { ISOLATION_LEVELS, type IsolationLevel, type Pool } from "../database.js";
-import { type Defaults, defaultsOf } from "../edition.js";
+import { EDITION, checkEdition } from "../edition.js";
 import { msOf } from "../fields/durations.js";
-import { mayTakeOutput, outputForNothing, readsOnlyOtherFields } from "../frozen/index.js";
+import { outputForNothing } from "../frozen/index.js";
 import { misspeltField } from "../fields/keywords.js";
 import { warn } from "../log.js";
 import { exactBranch } from "../request.js";
@@ -65,7 +64,6 @@ export class Declaration {
   readonly resource: string;
   /** The database of a saga in workers. */
   readonly pool: Pool | undefined;
-  readonly #defaults: Defaults;
   readonly #branches: wire.Branch[] = [];
   readonly #stepOptions = new Map<string, wire.StepOptions>();
   readonly #outputsForNothing = new Map<string, object | null>();
@@ -78,7 +76,7 @@ export class Declaration {
     readonly prefix?: string,
   ) {
     [this.settings, this.resource, this.pool] = [settings, resource ?? workers ?? "workers", pool];
-    this.#defaults = defaultsOf(settings.edition, `saga ${this.label}`);
+    checkEdition(settings.edition, `saga ${this.label}`);
     this.#checkName(name);
     this.#checkSpelling("it", "saga", settings);
     if (!Number.isSafeInteger(settings.version) || settings.version < 1) {
@@ -116,15 +114,17 @@ export class Declaration {
     return this.prefix === undefined ? `RUN ${path}` : `POST ${this.prefix}${path}`;
   }
 
-  /** The `key` of a step's functions. It depends on no client, so a run keeps its keys. */
-  keyOf(call: Pick<ServiceCall, "gid" | "branch">): string {
-    return this.#defaults.hasUuidKeys ? uuidKeyOf(call) : textKeyOf(call);
+  /** The definition of a version that is about to be stored. */
+  definition(): wire.SagaDefinition {
+    refuseUnclearNullTests(this, this.#branches);
+    return this.uncheckedDefinition();
   }
 
-  definition(): wire.SagaDefinition {
-    if (!this.#defaults.guessesFromSource) refuseUnclearNullTests(this, this.#branches);
+  /** The definition to compare with a stored version, whose runs must go on whatever it says. */
+  uncheckedDefinition(): wire.SagaDefinition {
     const input = jsonSchemaOf(this.settings.input);
-    const head = { name: this.name, ...this.#wireSettings(), input, branches: [] };
+    const settings = { ...this.#wireSettings(), edition: EDITION };
+    const head = { name: this.name, ...settings, input, branches: [] };
     const whole = { ...new DefinitionStrings(true).saga(head), branches: this.#branches };
     return parseJson(stringifyJson(whole)) as wire.SagaDefinition;
   }
@@ -187,15 +187,14 @@ export class Declaration {
     const body = bodyOf(needs, fields, isInWorkers);
     const call = { call: this.callOf(this.name, this.settings.version, name), body };
     // Without a barrier, only the node has the output.
-    const takesOutput = undo && (!this.#defaults.guessesFromSource || mayTakeOutput(undo));
-    const sendsOutput = isInWorkers && kind === "external" && takesOutput;
+    const sendsOutput = isInWorkers && kind === "external";
     const undoCall = sendsOutput
       ? { ...call, body: { ...body, output: outputOf(name, true) } }
       : call;
     const retry = isInWorkers ? fields.retry : this.#retry(fields.retry);
     const own: Partial<Branch> =
       kind === "delivery" ? { kind: "deliver" } : { kind: "step", retry, undo: undo && undoCall };
-    const checksInput = fields.when !== "aborted" && !this.#followsFunction(fields.after);
+    const checksDefaults = fields.when !== "aborted" && !this.#followsFunction(fields.after);
     this.addBranch({ ...fields, name, resource, do: call, ...own });
     this.functions.set(name, {
       kind,
@@ -203,24 +202,22 @@ export class Declaration {
       do: work,
       undo,
       declared,
-      checksInput,
+      checksDefaults,
       concurrency,
       isolation,
       faults: {},
     });
   }
 
-  /** Whether the branch is a step that waits for an operator when its retries are over. */
-  pauses(name: string): boolean {
-    const [branch, { defaults }] = [this.#find(name), this.#wireSettings()];
-    const own = branch?.on_exhausted ?? defaults?.steps?.[name]?.on_exhausted;
-    const onExhausted = own ?? defaults?.on_exhausted ?? this.#defaults.onExhausted;
-    return branch?.kind === "step" && onExhausted === "pause";
+  /** Whether the function's step, or else its saga, says `abort` for used-up retries. */
+  aborts(name: string): boolean {
+    const { defaults } = this.#wireSettings();
+    const own = this.#find(name)?.on_exhausted ?? defaults?.steps?.[name]?.on_exhausted;
+    return (own ?? defaults?.on_exhausted) === "abort";
   }
 
-  /** The output of a step that has returned `undefined`, which may be `void` or a missing row. */
-  outputForUndefined(name: string): object | null {
-    if (!this.#defaults.guessesFromSource) return null;
+  /** The output of a step with a plain key that has returned `undefined`. */
+  placeholderFor(name: string): object | null {
     const known = this.#outputsForNothing.get(name);
     if (known !== undefined) return known;
     const output = outputForNothing(name, String(this.functions.get(name)?.do), this.#branches);
@@ -236,7 +233,7 @@ export class Declaration {
 
   /** The output for a step's result. Only the first loss of each step is reported. */
   outputFor(name: string, result: unknown): unknown {
-    if (result === undefined) return this.outputForUndefined(name);
+    if (result === undefined) return null;
     const { output, losses } = writeOutput(result, name);
     // A result that nobody reads may be a by-product, such as a client that caches a promise.
     if (losses.length > 0 && !isOmitted(output) && this.#isRead(name)) refusePromises(result, name);
@@ -309,8 +306,7 @@ export class Declaration {
 
   /** Whether a function may get this step's output. */
   #isRead(name: string): boolean {
-    const undo = this.functions.get(name)?.undo;
-    if (undo && mayTakeOutput(undo) && !readsOnlyOtherFields(String(undo))) return true;
+    if (this.functions.get(name)?.undo) return true;
     return [...this.functions.values()].some(({ needs }) => needs.includes(name));
   }
 

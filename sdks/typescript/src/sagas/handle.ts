@@ -53,7 +53,7 @@ export class RunHandle<Outputs = unknown> {
     const seen = await poll(
       this.#transport,
       this.gid,
-      { timeoutMs, signal, mayBeMissing: this.#mayBeMissing },
+      { timeoutMs, signal, mayBeMissing: this.#mayBeMissing, followsTries: true },
       ({ outcome, transaction }) => outcome !== "unknown" || isOther(transaction),
     );
     if (isOther(seen.transaction)) throw new TypeError(`${this.gid} is no run of the saga ${name}`);

@@ -3,25 +3,24 @@
 import { LATER, Refusal, checkReturned, decode, verdict } from "../handlers/answers.js";
 import * as barrier from "../barrier.js";
 import { type CallHook, withHook } from "../handlers/call-hook.js";
-import { type ServiceCall, readTrace, uuidKeyOf } from "../call.js";
-import { type Connection, confine, type Pool, transaction } from "../database.js";
+import { runJoined } from "../handlers/joined-work.js";
+import { type ServiceCall, plainKeyOf, readTrace, uuidKeyOf } from "../call.js";
+import { type Connection, type Pool, transaction } from "../database.js";
 import { UsageError } from "../errors.js";
 import { unmarked } from "../frozen/index.js";
 import { asParent } from "../parent.js";
 import { Block, type Ending } from "../session/block.js";
 import { targetOf } from "../session/joinable.js";
-import { followTrails } from "../session/trail.js";
 import type { Declaration } from "./declaration.js";
-import { watchOtherPools } from "./other-pools.js";
 import { SchemaMismatch, parse } from "./schema.js";
 import type { Fault, Served } from "./types.js";
-import { isOmitted, omittedMessage, readFixed, readOutput } from "./values.js";
+import { GeneratedDefault, isOmitted, omittedMessage, readFixed, readOutput } from "./values.js";
 
 const FUNCTION_NAME_BYTES_MAX = 128;
 const NO_LATER = "a saga's function cannot return `LATER`: add a wait for a signal after its step";
-const REFUSED_AFTER_CONFLICT =
-  "the function has refused after a serialization failure or deadlock, which another attempt may " +
-  "not meet, so the refusal does not count: let such errors pass through your `catch`";
+
+/** Stands for the output of a step whose stored undo has no `output` in its body. */
+export const NOT_SENT = Symbol("the output is not sent");
 
 /** The body of a call. */
 export interface CallBody {
@@ -40,7 +39,6 @@ export type FunctionKind = "do" | "undo";
 /** What a worker or `steps` sets for all its calls. */
 export interface InvokeOptions {
   aroundCall: CallHook | undefined;
-  enforcesLocks: boolean;
 }
 
 /** A call, with the step that it is for. */
@@ -49,6 +47,8 @@ export interface StepCall extends InvokeOptions {
   name: string;
   served: Served;
   call: ServiceCall;
+  /** The function's `key`. The node says which kind a run has, so that the run keeps it. */
+  key: string;
   body: CallBody;
   signal: AbortSignal;
 }
@@ -86,29 +86,22 @@ export async function invokeBehindBarrier(
   kind: FunctionKind,
 ): Promise<barrier.Settled> {
   const [{ pool }, block] = [await targetOf(source), new Block()];
-  if (step.enforcesLocks) block.enforceLocks();
   let ending: Ending = "aborted";
   let refusal: Error | undefined;
   const { isolation } = step.served;
   // A delivery can have other effects, so its work counts if it returns.
   const rollsBackAt = step.served.kind === "transaction" ? step.signal : undefined;
   const joined = (db: Connection, work: (more: object) => unknown) =>
-    confine(db, async (confined, shared) => {
+    runJoined(block, pool, db, async (confined, shared) => {
       shared.onForbidden = shared.onLateWork = (error) => (refusal ??= error);
       shared.level = isolation;
-      block.capture(pool, () => Promise.resolve(shared));
-      watchOtherPools(block, pool);
+      block.refusesWrites = step.served.kind === "transaction";
       // The queries of Prisma and Drizzle start only when they are awaited.
       const running = () => block.run(async () => await work({ db: confined }));
-      const value = await untilAborted(running, rollsBackAt).catch((cause: unknown) => {
-        const isDoubtful = isolation && shared.hasConflict && cause instanceof Refusal;
-        throw isDoubtful ? new UsageError(REFUSED_AFTER_CONFLICT, { cause }) : cause;
-      });
+      const value = await untilAborted(running, rollsBackAt);
       await block.runBeforeCommit();
       return value;
     });
-  // They tell the transactions of concurrent tasks from nested ones.
-  const stopTrails = followTrails();
   try {
     const settled = await transaction(
       source,
@@ -128,7 +121,8 @@ export async function invokeBehindBarrier(
     if (settled.result === "done") ending = "committed";
     return settled;
   } finally {
-    stopTrails();
+    // A cancelled function may still be running.
+    if (!step.signal.aborted) block.refusesWrites = false;
     await block.end(ending);
   }
 }
@@ -144,7 +138,7 @@ function untilAborted<T>(work: () => Promise<T>, signal: AbortSignal | undefined
 
 /** Runs a function inside `around`, which adds to its argument. `onBegin` precedes both. */
 async function invoke(
-  { saga, name, served, call, body, signal, aroundCall }: StepCall,
+  { saga, name, served, call, key, body, signal, aroundCall }: StepCall,
   kind: FunctionKind,
   output: unknown,
   around: (work: (more: object) => unknown) => unknown,
@@ -155,15 +149,15 @@ async function invoke(
     const trace = readTrace((field) => call[field]);
     const values = await valuesOf(saga, name, served, body, kind);
     const own = kind === "undo" && { output: unmarked(output) };
-    const keys = { key: saga.keyOf(call), uuidKey: uuidKeyOf(call) };
-    const given = { ...values, gid, ...keys, attempt, signal, ...own };
+    const given = { ...values, gid, key, uuidKey: uuidKeyOf(call), attempt, signal, ...own };
     signal.throwIfAborted();
     onBegin?.();
     const work = served[kind];
     const hasOutput = kind === "do" && served.kind !== "delivery";
     const run = async (more: object) => {
       const argument = { ...given, ...trace, ...more };
-      if (isOmitted(output)) withholdOutput(argument, name);
+      if (isOmitted(output)) withholdOutput(argument, omittedMessage(name));
+      if (output === NOT_SENT) withholdOutput(argument, notSentMessage(saga, name));
       const returned: unknown = await work?.call(served.declared, argument as never);
       // In an output, a promise is refused.
       return checkReturned(hasOutput ? returned : await awaitItems(returned), kind, hasOutput);
@@ -176,19 +170,26 @@ async function invoke(
       ),
     );
     if (value === LATER) return value;
-    return hasOutput ? saga.outputFor(name, value) : null;
+    if (!hasOutput) return null;
+    const needsPlaceholder = value === undefined && key === plainKeyOf(call);
+    return needsPlaceholder ? saga.placeholderFor(name) : saga.outputFor(name, value);
   });
   if (result.result === "accepted") throw new UsageError(NO_LATER);
   return result;
 }
 
 /** An undo whose step's output was not kept fails only if it reads that output. */
-function withholdOutput(argument: object, step: string): void {
+function withholdOutput(argument: object, why: string): void {
   Object.defineProperty(argument, "output", {
     get(): never {
-      throw new UsageError(omittedMessage(step));
+      throw new UsageError(why);
     },
   });
+}
+
+function notSentMessage({ label }: Declaration, step: string): string {
+  const cure = "find the step's effect by its `key`, and read `output` only in a new version";
+  return `${label} is stored with an undo of \`${step}\` that gets no \`output\`: ${cure}`;
 }
 
 /** Waits for the promises in lists, as `items.map(refund)` makes them. */
@@ -197,7 +198,7 @@ async function awaitItems(returned: unknown): Promise<unknown> {
   return Array.isArray(value) ? Promise.all(value.map(awaitItems)) : value;
 }
 
-/** The body with its declared types. A mismatch is a refusal, unless the program is at fault. */
+/** The body with its declared types. A mismatch fails the attempt: corrected code may accept it. */
 async function valuesOf(
   saga: Declaration,
   step: string,
@@ -205,31 +206,26 @@ async function valuesOf(
   body: CallBody,
   kind: FunctionKind,
 ): Promise<CallBody> {
-  const { needs, checksInput } = served;
+  const { needs, checksDefaults } = served;
   // A refused undo or delivery is stuck, so only a step refuses the default in an output.
   const read = kind === "do" && served.kind !== "delivery" ? readFixed : parse;
-  const readInput = kind === "do" && checksInput ? readFixed : parse;
+  const readInput = kind === "do" && checksDefaults ? readFixed : parse;
   const output = async (name: string): Promise<[string, unknown]> => {
     const [value, typed] = [unmarked(body.outputs?.[name] ?? null), saga.outputs.get(name)];
     if (isOmitted(value)) throw new SchemaMismatch(omittedMessage(name));
     if (value === null || !typed) return [name, value];
     return [name, await readOutput(typed, value, name, read)];
   };
-  const explainBrokenType = (error: unknown): never => {
-    const hasBeenAccepted = kind === "do" && !checksInput;
-    if (!(error instanceof SchemaMismatch && hasBeenAccepted && saga.pauses(step))) throw error;
-    // A refusal would cancel the run, although a corrected program could finish it.
-    const what = "the input does not fit its schema, although an earlier function has accepted it";
-    throw new UsageError(`${what}: correct the schema: ${error.message}`);
-  };
   try {
-    const input = await readInput(saga.settings.input, body.input, "input").catch(
-      explainBrokenType,
-    );
+    const input = await readInput(saga.settings.input, body.input, "input");
     return { ...body, input, outputs: Object.fromEntries(await Promise.all(needs.map(output))) };
   } catch (error) {
     if (!(error instanceof SchemaMismatch)) throw error;
-    throw new Refusal({ code: "bad_input", detail: error.message });
+    if (error instanceof GeneratedDefault || saga.aborts(step)) {
+      throw new Refusal({ code: "bad_input", detail: error.message });
+    }
+    const cure = "Correct the schema or the function, and retry the run, or abort it";
+    throw new UsageError(`a value does not fit \`${step}\`: ${error.message}. ${cure}`);
   }
 }
 

@@ -7,7 +7,7 @@ import {
   respond,
   respondLater,
 } from "../handlers/answers.js";
-import { BadCall, type ServiceCall } from "../call.js";
+import { BadCall, type ServiceCall, functionKeyOf } from "../call.js";
 import type { Pool } from "../database.js";
 import { type Declaration, addVersion } from "./declaration.js";
 import { ExternalCall } from "./external.js";
@@ -72,6 +72,7 @@ export class Mounted {
       name: route.step,
       served,
       call,
+      key: functionKeyOf(call),
       body,
       signal,
       ...this.options,

@@ -2,20 +2,23 @@
 
 import { isDeepStrictEqual } from "node:util";
 
-import type { Edition } from "../edition.js";
 import { HandfastError, ProblemError } from "../errors.js";
 import { warn } from "../log.js";
 import { callAtStartUp } from "../link/background.js";
+import { hasCode } from "../link/retry.js";
 import { escape, type Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import type { Declaration } from "./declaration.js";
 import { outdatedDefaults } from "./defaults.js";
 import { isStandard } from "./schema.js";
 import { forgetDefaults } from "./start.js";
+import { partAt, withPart } from "./trees.js";
 import { explainVersionTaken } from "./version-taken.js";
-import { mentionEditions, warnAtStart } from "./warnings.js";
+import { warnAtStart } from "./warnings.js";
 
 const GIDS_MAX = 5;
+/** Tells the node that functions take their keys from the calls, so any stored version suits. */
+const KEYS_FROM_NODE = { "handfast-keys": "node" };
 
 /** Open runs whose functions this process lacks. */
 export interface UnservedRuns {
@@ -48,10 +51,8 @@ export class MissingHandlersError extends HandfastError {
 export async function registerAtStartUp(
   transport: Transport,
   sagas: Declaration[],
-  stepsEdition: Edition | undefined,
 ): Promise<Registered> {
   if (sagas.length === 0) throw new TypeError("no saga is mounted: call `mount` first");
-  mentionEditions(sagas, { "`steps`": stepsEdition, client: transport.edition });
   const subject = `the registration of ${sagas.map(({ label }) => label).join(", ")}`;
   const result = await callAtStartUp(transport, subject, () => register(transport, sagas));
   return "value" in result ? result.value : { newer: [] };
@@ -70,7 +71,7 @@ export async function register(transport: Transport, sagas: Declaration[]): Prom
   for (const saga of sagas.filter(isStored)) {
     const same = await compare(transport, saga);
     warnAtStart(saga, same);
-    const [own, theirs] = [limitsIn(saga.definition()), limitsIn(same.definition)];
+    const [own, theirs] = [limitsIn(saga.uncheckedDefinition()), limitsIn(same.definition)];
     if (!isDeepStrictEqual(own, theirs)) withChangedLimits.push(saga);
   }
 
@@ -92,12 +93,29 @@ export async function register(transport: Transport, sagas: Declaration[]): Prom
     warn("HANDFAST_SAGA", `${describe(runs)}. Another instance must serve them.`);
 
   const fresh = sagas.filter((saga) => !isStored(saga));
+  for (const saga of fresh) await checkNewVersion(transport, saga, replaces);
   for (const saga of fresh.sort((a, b) => a.settings.version - b.settings.version)) {
     warnAtStart(saga, await store(transport, saga));
   }
   for (const saga of withChangedLimits) await storeLimits(transport, saga);
   if (replaces) forgetDefaults();
   return { newer };
+}
+
+/** A node for development is given unchanged versions too, and those need not pass the checks. */
+async function checkNewVersion(
+  transport: Transport,
+  saga: Declaration,
+  mayBeStored: boolean,
+): Promise<void> {
+  try {
+    saga.definition();
+  } catch (mistake) {
+    if (!mayBeStored) throw mistake;
+    await compare(transport, saga).catch((error: unknown) => {
+      throw hasCode(error, "saga_version_taken", "no_such_saga") ? mistake : error;
+    });
+  }
 }
 
 async function isForDevelopment(transport: Transport): Promise<boolean> {
@@ -128,7 +146,7 @@ function describe({ saga, version, steps, gids }: UnservedRuns): string {
 function store(transport: Transport, saga: Declaration): Promise<wire.Saga> {
   const path = `/v1/sagas/${escape(saga.name)}`;
   return sendDefinition(transport, saga, (body) =>
-    transport.request("PUT", path, { body, headers: saga.headers }),
+    transport.request("PUT", path, { body, headers: { ...saga.headers, ...KEYS_FROM_NODE } }),
   );
 }
 
@@ -156,25 +174,39 @@ async function storeLimits(transport: Transport, saga: Declaration): Promise<voi
 
 function compare(transport: Transport, saga: Declaration): Promise<wire.Saga> {
   const path = `/v1/sagas/${escape(saga.name)}:compare`;
-  return sendDefinition(transport, saga, (body) => transport.request("POST", path, { body }));
+  return sendDefinition(transport, saga, (body) =>
+    transport.request("POST", path, { body, headers: KEYS_FROM_NODE }),
+  );
 }
 
-/** A default such as today's date changes the schema of an unchanged program, which must start. */
+/**
+ * An unchanged program must start, although its definition can differ from the stored one: in a
+ * default such as today's date, and in the bodies of its undos.
+ */
 async function sendDefinition(
   transport: Transport,
   saga: Declaration,
   send: (definition: wire.SagaDefinition) => Promise<wire.Saga>,
 ): Promise<wire.Saga> {
-  const own = saga.definition();
+  const own = saga.uncheckedDefinition();
   try {
     return await send(own);
   } catch (error) {
-    const isTaken = error instanceof ProblemError && error.code === "saga_version_taken";
-    if (!isTaken || !isStandard(saga.settings.input ?? {})) throw explainVersionTaken(error);
-    const { input } = await read(transport, own.name, own.version);
-    const outdated = outdatedDefaults(own.input, input);
-    if (!outdated) throw explainVersionTaken(error);
-    const stored = await send({ ...own, input });
+    if (!hasCode(error, "saga_version_taken")) throw error;
+    const stored = await read(transport, own.name, own.version).catch((failure: unknown) => {
+      // The number of a deleted version stays taken.
+      throw hasCode(failure, "no_such_saga") ? error : failure;
+    });
+    const hasOwnSchema = isStandard(saga.settings.input ?? {});
+    const outdated = hasOwnSchema ? outdatedDefaults(own.input, stored.input) : undefined;
+    const adapted = {
+      ...withStoredUndos(saga, own, stored),
+      ...(outdated && { input: stored.input }),
+    };
+    if (isDeepStrictEqual(adapted, own)) throw explainVersionTaken(error);
+    const same = await send(adapted).catch((next: unknown) => {
+      throw explainVersionTaken(next);
+    });
     for (const field of new Set(outdated)) {
       warn(
         "HANDFAST_DEFAULT",
@@ -182,8 +214,25 @@ async function sendDefinition(
           "started by its name still get: send that field, or raise the version",
       );
     }
-    return stored;
+    return same;
   }
+}
+
+/** A version without an edition sends a step's output only to an undo that seemed to read it. */
+function withStoredUndos(
+  saga: Declaration,
+  own: wire.SagaDefinition,
+  stored: wire.SagaDefinition,
+): wire.SagaDefinition {
+  if (stored.edition) return own;
+  const output = ["undo", "body", "output"];
+  const branches = own.branches.map((branch) => {
+    const theirs = stored.branches.find(({ name }) => name === branch.name);
+    const isExtra = partAt(branch, output) !== undefined && partAt(theirs, output) === undefined;
+    if (!isExtra || !saga.functions.has(branch.name)) return branch;
+    return withPart(branch, output, undefined) as wire.Branch;
+  });
+  return { ...own, branches };
 }
 
 async function read(

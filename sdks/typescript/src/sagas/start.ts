@@ -1,8 +1,7 @@
 /** Starts a run of a saga in code, with the version that the code has. */
 
-import { ProblemError } from "../errors.js";
+import { ProblemError, UsageError } from "../errors.js";
 import { stringifyJson } from "../json.js";
-import { warn } from "../log.js";
 import { type Outcome, pathOf } from "../client/outcome.js";
 import { Block } from "../session/block.js";
 import { testMode } from "../blocks/test-mode.js";
@@ -21,21 +20,18 @@ type Defaults = ReturnType<typeof defaultsIn>;
 
 /** By a saga's label. Only a node for development changes a stored version. */
 let knownDefaults = new WeakMap<Transport, Map<string, Defaults>>();
-const warnedSagas = new Set<string>();
 
 /** Call it when a stored version has been replaced. */
 export function forgetDefaults(): void {
   knownDefaults = new WeakMap();
 }
 
-/** Warns once for each saga whose run would survive the abort of the block around its start. */
-export function warnInsideBlock(name: string): void {
-  if (!Block.isAnyOpen() || warnedSagas.has(name)) return;
-  warnedSagas.add(name);
-  warn(
-    "HANDFAST_START_IN_BLOCK",
-    `saga ${name} is started inside a block, and runs even if the block aborts: call ` +
-      "`tx.startSaga` to start it with the commit, or wrap this call in `outsideTransaction`",
+/** @throws TypeError inside a block, whose abort the run would survive. */
+export function refuseInsideBlock(name: string): void {
+  if (!Block.isAnyOpen()) return;
+  throw new UsageError(
+    `saga ${name} is started inside a block, and would run even if the block aborts: start it ` +
+      "with the commit by `tx.startSaga` or `hf.withCommit`, or at once in `outsideTransaction`",
   );
 }
 

@@ -12,14 +12,11 @@ import type { AsJson, Schema } from "./schema.js";
 export interface DefinitionSettings<S extends Schema = Schema> extends Templated<
   Omit<wire.SagaDefinition, "name" | "branches" | "input" | "edition">
 > {
-  /** Chooses all recommended defaults. Adding it to a stored saga needs a new `version`. */
+  /** Has no effect. */
   edition?: Edition;
   /** The type of the input: a JSON Schema, or a schema of a library such as zod. */
   input?: S;
-  /**
-   * With `pause`, a step that has used up its retries waits for an operator. Default: `pause` with
-   * `edition`, and else `abort`.
-   */
+  /** By default, a step that has used up its retries waits for an operator: `pause`. */
   onExhausted?: wire.OnExhausted;
   /** When a committed run releases its `locks`. Default `at_end`. */
   releaseLocks?: wire.ReleaseLocks;
@@ -50,7 +47,7 @@ export interface SagaCall<Input = unknown, Outputs = Record<string, unknown>> {
   readonly gid: string;
   /**
    * The same in all attempts and in the undo. Give it to a provider as an idempotency key. It is a
-   * UUID if the saga has an `edition`, and otherwise a text that can exceed 64 characters.
+   * UUID, unless the version was stored with plain keys, which can exceed 64 characters.
    */
   readonly key: string;
 }
@@ -210,7 +207,7 @@ export interface Served extends Concurrency, Isolation {
   readonly undo?: ((call: never) => unknown) | undefined;
   /** The `this` of both functions. */
   readonly declared?: object;
-  /** Whether no other function may have accepted the input before this one. */
-  readonly checksInput: boolean;
+  /** Whether it may be the run's first function, which refuses an input that lacks a default. */
+  readonly checksDefaults: boolean;
   readonly faults: { do?: Fault; undo?: Fault };
 }

@@ -26,6 +26,9 @@ export interface WrittenOutput {
 const LOSSES_MAX = 8;
 const UNAWAITED = "a Promise: await it";
 
+/** A value lacks a field whose default differs each time. */
+export class GeneratedDefault extends SchemaMismatch {}
+
 /** Marks an output that was too long or has no JSON. The node has nothing of it, or a part. */
 export const OMITTED = "handfast.omitted";
 
@@ -274,7 +277,7 @@ export function readOutput(
 /**
  * As `parse`, for a value that must be the same in each step and undo.
  *
- * @throws SchemaMismatch also if a function makes a part of it.
+ * @throws GeneratedDefault if a function makes a part of it.
  */
 export async function readFixed(
   schema: Schema | undefined,
@@ -285,5 +288,5 @@ export async function readFixed(
   const [path] = schema && isStandard(schema) ? await varying(schema, json, parsed) : [];
   if (!path) return parsed;
   const why = "it is made by a function, so each step and undo would get another value";
-  throw new SchemaMismatch(`${nameOf(name, path)}: ${why}: send it`);
+  throw new GeneratedDefault(`${nameOf(name, path)}: ${why}: send it`);
 }

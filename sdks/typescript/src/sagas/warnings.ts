@@ -1,28 +1,11 @@
 /** What a worker or a route reports about each of its sagas when it starts. */
 
-import { type Edition, mentionMissingEditions } from "../edition.js";
 import { warn } from "../log.js";
 import type * as wire from "../wire.js";
 import type { Declaration } from "./declaration.js";
 import { defaultsIn, isTime } from "./defaults.js";
 import { describe, isStandard } from "./schema.js";
 import { isTree } from "./trees.js";
-
-/** @param others What serves the sagas, such as `client`, each with its edition. */
-export function mentionEditions(
-  sagas: readonly Declaration[],
-  others: Record<string, Edition | undefined>,
-): void {
-  const labels = sagas.map(({ label }) => label).join(", ");
-  const areSagasNamed = sagas.some(({ settings }) => !settings.edition);
-  const pronoun = sagas.length === 1 ? "its" : "their";
-  const describe = (name: string) =>
-    areSagasNamed ? `${pronoun} ${name}` : `the ${name} of ${labels}`;
-  mentionMissingEditions([
-    ...sagas.map(({ label, settings }) => [label, settings.edition] as const),
-    ...Object.entries(others).map(([name, edition]) => [describe(name), edition] as const),
-  ]);
-}
 
 /** Emits the findings of lint, and those that only the SDK can make. */
 export function warnAtStart(saga: Declaration, { findings = [], definition }: wire.Saga): void {

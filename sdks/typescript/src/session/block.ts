@@ -48,14 +48,6 @@ export class Block extends Scope {
     return false;
   }
 
-  /** Whether the innermost block is a plain handler, where an ORM that cannot join still works. */
-  static isInHandler(): boolean {
-    for (let scope = currentScope(); scope; scope = scope.parent) {
-      if (scope instanceof Block) return scope.isHandler;
-    }
-    return false;
-  }
-
   /** The innermost block around the running code that has joined the pool. */
   static joined(core: object): JoinedPool | undefined {
     for (let scope = currentScope(); scope; scope = scope.parent) {
@@ -92,7 +84,6 @@ export class Block extends Scope {
   /** From now on, code in this block gets ordinary connections again. */
   releasePools(): void {
     this.#pools.clear();
-    this.onOtherPool = undefined;
   }
 
   /** The scope of the running code, unless it has lost its connection to this block. */

@@ -1,5 +1,6 @@
 /** A pooled connection, for one transaction that the SDK controls. */
 
+import { watchDriver } from "./driver-classes.js";
 import type { DriverPool } from "./drivers/driver.js";
 import { mariadbPool } from "./drivers/mariadb.js";
 import { mysql2Pool } from "./drivers/mysql2.js";
@@ -7,6 +8,7 @@ import { postgresPool } from "./drivers/postgres.js";
 import { withoutScope } from "./scope.js";
 import { SharedConnection } from "./shared.js";
 import { LEVELS } from "./statements.js";
+import { ownConnections } from "./unjoined.js";
 
 /** @throws TypeError for anything else, such as a single client or a cluster of pools. */
 export function driverPoolOf(pool: unknown): DriverPool {
@@ -28,12 +30,16 @@ export class Borrowed {
 
   private constructor(readonly shared: SharedConnection) {
     this.client = shared.join();
+    ownConnections.add(shared.driver.real);
     shared.driver.watch((error) => void shared.seal(error));
   }
 
   /** Takes a connection of its own, also inside a block that has joined the pool. */
   static from(pool: DriverPool): Promise<Borrowed> {
-    return withoutScope(() => pool.take()).then((one) => new Borrowed(new SharedConnection(one)));
+    return withoutScope(() => pool.take()).then((one) => {
+      watchDriver(pool, one);
+      return new Borrowed(new SharedConnection(one));
+    });
   }
 
   /** Sends the SDK's statements. Throws if the transaction turns out to be rolled back. */
@@ -65,6 +71,7 @@ export class Borrowed {
   /** Returns the connection to its pool. No transaction may be open. */
   release(): void {
     void this.shared.seal();
+    ownConnections.delete(this.shared.driver.real);
     // The pool may open a connection for somebody who waits.
     withoutScope(() => this.shared.driver.release());
   }

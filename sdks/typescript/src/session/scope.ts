@@ -13,8 +13,10 @@ export class Scope {
   hasSavepoint = false;
   /** Told when code in it asks a pool that has not joined for a connection. */
   onOtherPool: ((core: object) => void) | undefined;
-  /** Unless it is set, the scope around this one decides. */
-  #enforcesLocks: boolean | undefined;
+  /** Whether writes on connections that have not joined are refused now. */
+  refusesWrites = false;
+  /** The error of the first such write. */
+  refusedWrite: Error | undefined;
 
   /**
    * @param kind An `operation`, such as a save, may begin a transaction but no named savepoint.
@@ -29,16 +31,6 @@ export class Scope {
   /** Whether it is unknown which code of the block has caused this code to run. */
   get isDetached(): boolean {
     return this.kind === "detached" || (this.parent?.isDetached ?? false);
-  }
-
-  /** Whether {@link enforceNestedLocks} applies, by a call or by an edition. */
-  get enforcesLocks(): boolean {
-    return this.#enforcesLocks ?? this.parent?.enforcesLocks ?? false;
-  }
-
-  enforceLocks(isEnforced = true): void {
-    if (this.kind === "block") this.#enforcesLocks = isEnforced;
-    else this.parent?.enforceLocks(isEnforced);
   }
 
   isWithin(outer: Scope): boolean {
@@ -56,14 +48,16 @@ export function currentScope(): Scope | undefined {
 }
 
 /**
- * For the rest of the running block or step, a write waits until another task's nested transaction
- * that has locked or updated rows has ended, however long that takes. So such a transaction must
- * not await another task's write. Outside a block it does nothing.
+ * Has no effect: a write always waits for the locks of another task's nested transaction.
  *
- * With an edition, this is the default, and `false` turns it off.
+ * @throws TypeError for `false`.
  */
 export function enforceNestedLocks(isEnforced?: boolean): void {
-  currentScope()?.enforceLocks(isEnforced !== false);
+  if (isEnforced !== false) return;
+  throw new TypeError(
+    "`enforceNestedLocks(false)` could lose an update: remove it, and send a write that a nested " +
+      "transaction awaits from that transaction's own code",
+  );
 }
 
 /** Tells the innermost scope that wants to know that the running code uses this pool. */
@@ -78,7 +72,7 @@ export function runCall<T>(kind: "transaction" | "operation", call: () => T): T 
   return currentScope() ? new Scope(kind).run(call) : call();
 }
 
-/** Runs `work` as if there were no block: joined pools give it ordinary connections. */
+/** Runs `work` as if there were no block, so its writes and its starts are independent. */
 export function outsideTransaction<T>(work: () => T | PromiseLike<T>): Promise<T> {
   // The queries of Prisma and Drizzle start only when they are awaited.
   return withoutScope(async () => await work());

@@ -41,8 +41,7 @@ const INTERLEAVED =
   "neither would wait and an update could be lost: end one before you begin the other";
 const OVERWRITES =
   "a nested transaction could overwrite another task's change to a row that it has locked, " +
-  "since they share a connection: call `enforceNestedLocks()` at the start of the block, or run " +
-  "them one after another";
+  "since they share a connection: run them one after another";
 const WRITE_STALLED =
   "the transaction ended while a write waited for the locks of another task's nested transaction: " +
   "if that one awaits the write, send it from its own code, or run them one after another";
@@ -84,6 +83,11 @@ export class SharedConnection {
   #tableLocks: TableLocks | undefined;
 
   constructor(readonly driver: DriverConnection) {}
+
+  /** Why the transaction must not commit, such as a `ROLLBACK` of the application. */
+  get failure(): Error | undefined {
+    return this.#failure;
+  }
 
   /** Tells how to repeat what the SDK has sent, before the application sends anything. */
   openedBy(...openings: Opening[]): void {

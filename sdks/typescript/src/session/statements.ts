@@ -63,6 +63,20 @@ export function mayWrite({ code }: { code: string }): boolean {
   return FIRST_WORDS.test(code) ? COMPOUND.test(code) : WRITES.test(code) || takesLock(code);
 }
 
+const CHANGES = new RegExp(
+  String.raw`^(?:insert|update|delete|merge|replace|call|load\s+(?:data|xml)|refresh|${DDL})\b|` +
+    String.raw`^copy\s+[^(\s][^]*\bfrom\b|` +
+    String.raw`^with\b[^]*[()]\s*(?:insert|update|delete|merge)\s+[^\s(]`,
+  "i",
+);
+const TEMPORARY = /^(?:create|drop)\s+temp(?:orary)?\b/i;
+
+/** Whether this `code` is meant to change data. A function in a `SELECT` does not show that. */
+export function surelyWrites(code: string, dialect: Dialect): boolean {
+  const runsBody = dialect === "postgres" ? /^do\b/i.test(code) : COMPOUND.test(code);
+  return runsBody || (CHANGES.test(code) && !TEMPORARY.test(code));
+}
+
 /** Whether this `code` asks for a lock by name, as `SELECT … FOR UPDATE` does. */
 export function takesLock(code: string): boolean {
   return LOCKS.test(code);

@@ -3,7 +3,7 @@
 import { type CallSettings, respond } from "../handlers/answers.js";
 import type { Settled } from "../barrier.js";
 import { RetryLater } from "../handlers/retry-later.js";
-import { type ServiceCall, readTrace, textKeyOf, withKeepMs } from "../call.js";
+import { type ServiceCall, readTrace, withKeepMs } from "../call.js";
 import { UsageError } from "../errors.js";
 import { parseJson } from "../json.js";
 import { logFailure } from "../log.js";
@@ -12,6 +12,7 @@ import {
   type CallBody,
   type InvokeOptions,
   type FunctionKind,
+  NOT_SENT,
   type StepCall,
   functionName,
   invokeBehindBarrier,
@@ -23,6 +24,7 @@ import type * as wire from "../wire.js";
 import { exceptionOf } from "./exception.js";
 
 const BODY_BYTES_MAX = 256 << 10;
+const NO_KEY = "the call has no `key`, because the node is older than this SDK: upgrade the node";
 
 /** Stands for an output or a refusal that the node would not take. */
 export const OMITTED_BODY = JSON.stringify({ [OMITTED]: true });
@@ -48,16 +50,17 @@ export async function runAttempt(
   const trace = readTrace((field) => headers[field]);
   const label = `${leased.saga}@${leased.version}`;
   const saga = sagas.get(label);
-  const key = saga?.keyOf(leased) ?? textKeyOf(leased);
+  const key = leased.key ?? "";
   const named: ServiceCall = { gid, branch, kind, attempt, key, ...trace };
   const served = saga?.functions.get(name);
   try {
     if (!saga || !served?.[kind]) {
       throw new UsageError(`this worker's ${label} lacks the ${kind} of \`${name}\``);
     }
+    if (!key) throw new UsageError(NO_KEY);
     const call = withKeepMs(named, headers["handfast-keep-ms"] ?? null);
     const body = parseJson(leased.body) as CallBody;
-    const step = { saga, name, served, call, body, signal, ...options };
+    const step = { saga, name, served, call, key, body, signal, ...options };
     return await withStepSignal(signal, () => runFunction(step, kind, lease, state));
   } catch (error) {
     const exception = exceptionOf(error, signal);
@@ -86,7 +89,8 @@ async function runFunction(
   }
   const mayHaveEffect = served.kind === "external" && verb === "do";
   const onBegin = () => (state.mayHaveEffect = mayHaveEffect);
-  const { result, answer, hasRun } = await invokeOutside(step, verb, body.output ?? null, onBegin);
+  const output = verb === "undo" && body.output === undefined ? NOT_SENT : (body.output ?? null);
+  const { result, answer, hasRun } = await invokeOutside(step, verb, output, onBegin);
   // An earlier attempt may have had other types, and so its effect.
   const needsUndo = result === "refused" && mayHaveEffect && (hasRun || call.attempt > 1);
   return { lease, outcome: result, body: bodyOf(answer), ...(needsUndo && { needs_undo: true }) };

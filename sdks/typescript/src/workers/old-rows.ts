@@ -6,7 +6,6 @@
 import { type Pool, dialectOf, execute, text, transaction } from "../database.js";
 import { messageOf } from "../errors.js";
 import { TIMER_MS_MAX, sleep } from "../link/backoff.js";
-import { hasCode } from "../link/retry.js";
 import { type Transport, escape } from "../link/transport.js";
 import { warn } from "../log.js";
 import { BARRIER } from "../sql.js";
@@ -20,9 +19,6 @@ const BETWEEN_BATCHES_MS = 50;
 const PASSES_PER_PERIOD = 4;
 const BETWEEN_PASSES_MS_LEAST = 1000;
 const AFTER_FAILURE_MS_MAX = 60_000;
-const RETENTION_TOO_SHORT =
-  "Handfast: the barrier's old rows are kept, because the node's `retention_ms` is too short for " +
-  "the edition's default: set the worker's `removeBarrierRowsAfterMs` to at most half of it";
 
 /** Returns those of the rows that may go. */
 type AskNode = (rows: wire.BarrierRow[]) => Promise<wire.BarrierRow[]>;
@@ -31,10 +27,9 @@ type AskNode = (rows: wire.BarrierRow[]) => Promise<wire.BarrierRow[]>;
 export async function keepRemovingOldRows(
   transport: Transport,
   served: WorkerSagas,
-  givenAfterMs: number | undefined,
+  afterMs: number,
   signal: AbortSignal,
 ): Promise<void> {
-  const afterMs = givenAfterMs ?? transport.defaults.removeBarrierRowsAfterMs;
   if (afterMs === Infinity) return;
   const path = `/v1/workers/${escape(served.resource)}/ended-steps`;
   const sagas = [...new Set([...served.byLabel.values()].map(({ name }) => name))];
@@ -49,10 +44,6 @@ export async function keepRemovingOldRows(
         await removeEnded(pool, askNode, signal);
       } catch (error) {
         if (signal.aborted) return;
-        // A short retention is the operator's choice, and no mistake of the program.
-        if (givenAfterMs === undefined && hasCode(error, "bad_time")) {
-          return console.warn(RETENTION_TOO_SHORT);
-        }
         warn("HANDFAST_WORKER", `the barrier's old rows are not removed: ${messageOf(error)}`);
         pauseMs = Math.min(pauseMs, AFTER_FAILURE_MS_MAX);
       }

@@ -10,7 +10,6 @@ import { messageOf } from "../errors.js";
 import { warnOfUnknownOptions } from "../fields/keywords.js";
 import { warn } from "../log.js";
 import type { AnySaga } from "../sagas/saga.js";
-import { mentionEditions } from "../sagas/warnings.js";
 import { outsideTransaction } from "../session/scope.js";
 import type { Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
@@ -47,8 +46,8 @@ export interface WorkerOptions {
   readonly aroundCall?: CallHook;
   /**
    * How long after a run's end the barrier keeps its steps' rows, which hold their outputs. At most
-   * half of the node's `retention_ms`. `Infinity` keeps them for ever. Default: 3 days if the
-   * client has an `edition`, and else for ever.
+   * half of the node's `retention_ms`. By default they stay for ever, because a node that is
+   * restored from a backup needs them to repeat no step.
    */
   readonly removeBarrierRowsAfterMs?: number;
 }
@@ -64,7 +63,7 @@ export class Worker implements AsyncDisposable {
   readonly #sagas: WorkerSagas;
   readonly #concurrency: number;
   readonly #graceMs: number;
-  readonly #removeRowsAfterMs: number | undefined;
+  readonly #removeRowsAfterMs: number;
   readonly #link: WorkerLink;
   readonly #functions: RunningFunctions;
   readonly #reporter: Reporter;
@@ -91,8 +90,7 @@ export class Worker implements AsyncDisposable {
       concurrency,
       checkGrace(graceMs),
     ];
-    this.#removeRowsAfterMs = options.removeBarrierRowsAfterMs;
-    const afterMs = this.#removeRowsAfterMs ?? Infinity;
+    const afterMs = (this.#removeRowsAfterMs = options.removeBarrierRowsAfterMs ?? Infinity);
     if (afterMs !== Infinity && (!Number.isSafeInteger(afterMs) || afterMs < 0)) {
       throw new TypeError("`removeBarrierRowsAfterMs` must be a whole number from 0, or Infinity");
     }
@@ -100,11 +98,10 @@ export class Worker implements AsyncDisposable {
     const offer = { sagas: [...byLabel.keys()], capacity: concurrency };
     this.#link = new WorkerLink(transport, resource, offer, (stop) => this.#functions.stop(stop));
     this.#reporter = new Reporter(this.#link, this.#end.signal, () => this.#endIfDrained());
-    const callOptions = { aroundCall, enforcesLocks: transport.defaults.enforceNestedLocks };
     this.#functions = new RunningFunctions(
       this.#link,
       stepLimits,
-      (call, state) => runAttempt(byLabel, call, state, onError, callOptions),
+      (call, state) => runAttempt(byLabel, call, state, onError, { aroundCall }),
       (call, result) => this.#report(call, result),
     );
     if (healthAddress !== undefined) {
@@ -145,7 +142,6 @@ export class Worker implements AsyncDisposable {
   async start(): Promise<this> {
     if (this.#hasStarted) throw new TypeError("a worker runs only once: make another");
     this.#hasStarted = true;
-    mentionEditions([...this.#sagas.byLabel.values()], { client: this.#transport.edition });
     const waiting = new AbortController();
     const hasLeftStart = once(waiting.signal, "abort");
     const onWait = (): void => {

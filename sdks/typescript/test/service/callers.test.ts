@@ -39,11 +39,47 @@ function post(url: string, headers: Record<string, string>): Promise<Response> {
 
 test("wrong options are refused", () => {
   const make = (options: object) => () =>
-    forExpress.idempotency(node.client, { service: "s", ...options });
+    forExpress.idempotency(node.client, { service: "s", caller: ["nobody"], ...options });
   assert.throws(make({ user: "x-user" }), /`user` must be a function/);
   assert.throws(make({ exempt: "POST /login" }), /`exempt` must be a list/);
   assert.throws(make({ exempt: [""] }), /`exempt` must be a list/);
   assert.throws(make({ exempt: ["POST login"] }), /does not begin with/);
+  assert.throws(make({ caller: "x-api-key" }), /must be a list of headers/);
+  assert.throws(make({ caller: ["nobody", "x-api-key"] }), /beside a header/);
+  assert.throws(make({ rules: [{ callerRequired: true }] }), /a caller is required/);
+});
+
+test("the middleware does not start until each request has a declared caller", () => {
+  const make = (options: object) => () =>
+    web.idempotency(node.client, { service: "s", ...options }, () => new Response());
+  const pay = { route: "POST /pay", caller: ["x-api-key"] };
+  for (const options of [{}, { rules: [pay] }, { rules: [pay, { keyRequired: true }] }]) {
+    assert.throws(make(options), /`user`.*`caller: \["x-api-key"\]`.*`caller: \["nobody"\]`/);
+  }
+  make({ rules: [pay, { caller: ["nobody"] }] })();
+  make({ rules: [pay], caller: ["nobody"] })();
+  make({ user: () => "ann" })();
+});
+
+test("named headers tell callers apart, and a former caller's key does not run again", async () => {
+  let runs = 0;
+  const sender = (caller: string[]) => {
+    const options = { service: "former", caller };
+    const handler = web.idempotency(node.client, options, () => Response.json(++runs));
+    return async (key: string, headers: Record<string, string>) => {
+      const init = { method: "POST", headers: { "idempotency-key": key, ...headers } };
+      const response = await handler(new Request("http://127.0.0.1/pay", init));
+      return response.ok ? response.json() : ((await response.json()) as { code: string }).code;
+    };
+  };
+  const [earlier, send] = [sender(["authorization", "cookie"]), sender(["x-api-key"])];
+  const ann = { "x-api-key": "ann", authorization: "a", cookie: "b=c" };
+  assert.deepEqual([await earlier("stored", ann), await send("stored", ann)], [1, 1]);
+  assert.equal(await earlier("anonymous", { "x-api-key": "ann" }), 2);
+  assert.equal(await send("anonymous", { "x-api-key": "bob" }), "key_unknown");
+  assert.equal(await send("new", ann), 3);
+  assert.equal(await send("new", { ...ann, authorization: "renewed", cookie: "d=e" }), 3);
+  assert.equal(await send("new", { "x-api-key": "bob" }), 4);
 });
 
 for (const [name, start] of Object.entries(FRAMEWORKS)) {
@@ -63,6 +99,7 @@ for (const [name, start] of Object.entries(FRAMEWORKS)) {
       assert.equal(await run({ "x-user": "bob", authorization: "old" }), 2);
       assert.equal(await run({ authorization: "ann" }), 3);
       assert.equal(await run({ authorization: "ann", "x-user": "" }), 3);
+      assert.equal(await run({ authorization: "ann", cookie: "a=b" }), 3);
       assert.equal(await run({ authorization: "new" }), 4);
       assert.equal((await post(`${server.url}/pay`, { "x-user": "object" })).status, 500);
 

@@ -1,16 +1,14 @@
 // The results and guards of a saga's functions, called as the node calls them.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { describe, test } from "node:test";
 import axios from "axios";
 import express from "express";
-import mysql2 from "mysql2/promise";
 import pg from "pg";
 import { z } from "zod";
 
 import * as forExpress from "../../src/express.js";
-import { BadCall, type Connection, barrier } from "../../src/index.js";
+import { BadCall, type Connection, barrier, outsideTransaction } from "../../src/index.js";
 import { Refusal, steps } from "../../src/web.js";
 import { needsMysql, needsPostgres, newMysql, newPostgres } from "../support/databases.js";
 import { serve } from "../support/http.js";
@@ -113,39 +111,11 @@ for (const { name, needs, open } of DATABASES) {
       assert.deepEqual([await undo, await late, outputs], ["200 done", "409 refused", [2, 1]]);
     });
 
-    test("a transaction function that uses another pool on its database warns", async () => {
-      await using db = await prepared(open);
-      const other =
-        name === "MySQL" ? mysql2.createPool(db.url) : new pg.Pool({ connectionString: db.url });
-      const step = steps({ pool: db.pool, ...QUIET });
-      const saga = step
-        .saga("s", SETTINGS)
-        .transaction("a", { do: () => (other as Connection).query(INSERT).then(() => 1) });
-      const [[warning]] = await Promise.all([
-        once(process, "warning"),
-        step.mount(saga)(sagaCall("s/1/a")),
-      ]);
-      await other.end();
-      assert.equal(warning.code, "HANDFAST_OTHER_POOL");
-    });
-
-    test("a plain handler that uses its pool warns", async (t) => {
-      await using db = await prepared(open);
-      const warned = t.mock.method(process, "emitWarning", () => undefined);
-      const step = steps({ pool: db.pool, ...QUIET });
-      // From then on, the pool asks for a block first.
-      await step.mount(step.saga("s", SETTINGS).transaction("a", { do: () => 1 }))(
-        sagaCall("s/1/a", { gid: "earlier" }),
-      );
-      const handler = step.handler(() => db.rows(INSERT).then(() => 1));
-      assert.equal(shown(await handler(sagaCall("a"))), "200 done");
-      assert.match(String(warned.mock.calls[0]?.arguments[0]), /a handler uses a pool.*joinPool/);
-    });
-
-    test("by default, a handler's work on the pool is independent of its refusal", async () => {
+    test("a handler's work in `outsideTransaction` is independent of its refusal", async () => {
       await using db = await prepared(open);
       const handler = steps({ pool: db.pool, ...QUIET }).handler(async () => {
-        await assert.rejects(db.rows("SELECT * FROM missing"));
+        await assert.rejects(outsideTransaction(() => db.rows("SELECT * FROM missing")));
+        await outsideTransaction(() => db.rows(INSERT));
         await db.rows(INSERT);
         throw new Refusal();
       });
@@ -153,13 +123,13 @@ for (const { name, needs, open } of DATABASES) {
       assert.equal(await number(db, COUNT), 1);
     });
 
-    test("with `joinPool`, the pool writes behind the barrier, and by itself later", async () => {
+    test("a handler's pool writes behind the barrier, and by itself later", async () => {
       await using db = await prepared(open);
       await db.rows("CREATE TABLE written (n int)");
       const responded = gate();
       let later: Promise<unknown> | undefined;
       let failures = 2;
-      const handler = steps({ pool: db.pool, joinPool: true, ...QUIET }).handler(async () => {
+      const handler = steps({ pool: db.pool, ...QUIET }).handler(async () => {
         await db.rows("INSERT INTO written VALUES (1)");
         if (failures-- > 0) throw new Error("not yet");
         later = responded.opened.then(() => db.rows("INSERT INTO written VALUES (10)"));

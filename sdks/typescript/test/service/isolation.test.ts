@@ -15,7 +15,7 @@ import {
 import { Refusal, steps } from "../../src/web.js";
 import { DATABASES, type Database, gate, number, sagaCall } from "./support.js";
 
-const SETTINGS = { version: 1, edition: 2027, resource: "r" } as const;
+const SETTINGS = { version: 1, resource: "r" } as const;
 const QUIET = { secret: false, onError: () => undefined } as const;
 
 const total = async (db: Connection) =>
@@ -69,6 +69,31 @@ for (const { name, needs, open } of DATABASES) {
         !defaultSeesCommits,
         defaultSeesCommits,
       ]);
+    });
+
+    test("no refusal or result counts after a caught conflict or a ROLLBACK", async () => {
+      await using database = await prepared(open);
+      const conflict =
+        name === "MySQL"
+          ? "SIGNAL SQLSTATE '40001'"
+          : "DO $$ BEGIN RAISE serialization_failure; END $$";
+      const step = steps({ pool: database.pool, ...QUIET });
+      let version = 0;
+      const statuses = async (statement: string, end: "refuses" | "returns") => {
+        const work = async ({ db }: { db: Connection }) => {
+          await db.query("SAVEPOINT careful");
+          await db.query(statement).catch(() => db.query("ROLLBACK TO careful").catch(String));
+          if (end === "refuses") throw new Refusal("no credit");
+        };
+        const declared = step.saga("s", { ...SETTINGS, version: ++version });
+        const handlers = [step.handler(work), step.mount(declared.transaction("a", { do: work }))];
+        const call = () => sagaCall(`s/${version}/a`, { gid: crypto.randomUUID() });
+        return Promise.all(handlers.map(async (handler) => (await handler(call())).status));
+      };
+      assert.deepEqual(await statuses(conflict, "refuses"), [500, 500]);
+      assert.deepEqual(await statuses(conflict, "returns"), [500, 500]);
+      assert.deepEqual(await statuses("ROLLBACK", "refuses"), [500, 500]);
+      assert.deepEqual(await statuses("INSERT INTO counter VALUES (1, 0)", "refuses"), [409, 409]);
     });
 
     test("a conflict is retried, even if it is caught, and each step counts once", async () => {

@@ -69,7 +69,12 @@ for (const [framework, application] of Object.entries(FRAMEWORKS)) {
     hf = node.client,
   ) => {
     const [options, count] = [
-      { service: randomUUID(), rules: [rule], onError: () => undefined },
+      {
+        service: randomUUID(),
+        caller: ["authorization", "cookie"],
+        rules: [rule],
+        onError: () => undefined,
+      },
       { runs: 0 },
     ];
     const server = await serve(

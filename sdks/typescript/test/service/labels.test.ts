@@ -88,7 +88,7 @@ test("a failure names its function, and callers follow a restart", async () => {
   function refund({ attempt }: { attempt: number }): void {
     if (attempt === 1) throw new Error("the provider is down");
   }
-  const order = saga("order", { version: 1 }).external("charge", {
+  const order = saga("order", { version: 1, onExhausted: "abort" }).external("charge", {
     retry: { attempts: 1 },
     async do({ gid }) {
       if (gid === "order") throw new Error("a bug");

@@ -131,6 +131,7 @@ for (const place of ["a worker", "a route"]) {
       order
         .transaction("book", {
           ...ONCE,
+          compensation: "easy",
           async do({ db }) {
             await db.query("INSERT INTO entry VALUES (1)");
             if (++bookings <= 2) throw new RetryLater("2m");
@@ -152,6 +153,7 @@ for (const place of ["a worker", "a route"]) {
       const calls: string[] = [];
       order.external("charge", {
         ...ONCE,
+        onExhausted: "abort",
         do() {
           calls.push("do");
           throw new RetryLater(1e30);

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { readKey } from "../../src/call.js";
 import { BadCall, BadSignature, readFence, verifySignature } from "../../src/index.js";
 import { canonical } from "../../src/keys/canonical.js";
-import { compile } from "../../src/keys/rule.js";
+import { type KeyRule, compile } from "../../src/keys/rule.js";
 import { seeded } from "./support.js";
 
 test("the manual's signature fits, and no changed request does", () => {
@@ -121,14 +121,15 @@ test("JSON is compared by its exact value", () => {
 });
 
 test("a rule applies to every spelling of its route, and a wrong one is refused", () => {
-  const ruleOf = compile([{ route: "POST /pay/{id}" }, { route: "/files/{*path}" }]);
+  const compileRules = (rules: KeyRule[]) => compile(rules, { caller: [], hasUser: false });
+  const ruleOf = compileRules([{ route: "POST /pay/{id}" }, { route: "/files/{*path}" }]);
   for (const path of ["/pay/1", "//Pay/1/", "/p%61y/1"]) {
     assert.equal(ruleOf("POST", path).route, "POST /pay/{id}");
   }
   assert.equal(ruleOf("PUT", "/files/a/b").route, "/files/{*path}");
   assert.equal(ruleOf("PUT", "/pay/1").route + ruleOf("POST", "/pay").route, "");
-  assert.throws(() => compile([{ route: "POST /pay/:id" }]), /no pattern here/);
-  assert.throws(() => compile([{ route: "PSOT" }]), /not a method/);
-  assert.throws(() => compile([{}, { route: "POST" }]), /never applies/);
-  assert.throws(() => compile([{ caller: ["cookie:a b"] }]), /one cookie/);
+  assert.throws(() => compileRules([{ route: "POST /pay/:id" }]), /no pattern here/);
+  assert.throws(() => compileRules([{ route: "PSOT" }]), /not a method/);
+  assert.throws(() => compileRules([{}, { route: "POST" }]), /never applies/);
+  assert.throws(() => compileRules([{ caller: ["cookie:a b"] }]), /one cookie/);
 });

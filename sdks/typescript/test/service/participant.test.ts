@@ -124,7 +124,6 @@ for (const { name, needs, open } of DATABASES) {
       await assert.rejects(payment.handle(placed, refuse), Refusal);
       for (const [bad, error] of [
         [[{ ...event, stream: "" }], /256 bytes/],
-        [[{ ...event, data: 2n ** 70n }], /round/],
         [[{ ...event, data: "x".repeat(59_950) }], /at most 60000/],
         [Array.from({ length: 65 }, () => event), /at most 64/],
       ] as const) {

@@ -13,6 +13,7 @@ test("`handfast proxy` replays what the middleware has stored", async () => {
   await using upstream = await serve((_, response) => response.end("ran again"));
   const args = ["proxy", "--json", "--listen", "127.0.0.1:0", "--upstream", upstream.url];
   args.push("--server", node.url, "--scope", "shared", "--admin", "127.0.0.1:0");
+  args.push("--caller", "authorization,cookie");
   const proxy = spawn(process.env.HANDFAST_BINARY || "handfast", args, {
     env: { PATH: process.env.PATH },
   });
@@ -27,7 +28,11 @@ test("`handfast proxy` replays what the middleware has stored", async () => {
         });
       }
     });
-    const handler = idempotency(node.client, { service: "shared" }, () => new Response("first"));
+    const handler = idempotency(
+      node.client,
+      { service: "shared", caller: ["authorization", "cookie"] },
+      () => new Response("first"),
+    );
     const form = new FormData();
     form.set("file", new Blob(["a\nb"]));
     const json = '{"😀":[-1.50e3,0,null],"\\uffff":"é","a":9007199254740993}';

@@ -122,7 +122,7 @@ suite("with a node", needsPostgres, () => {
     const note = (what: string) => () => void calls.push(what);
     const retry = { attempts: 2, first: "5m", cap: "5m" };
     const saga = step
-      .saga("fail", settings)
+      .saga("fail", { ...settings, onExhausted: "abort" })
       .external("a.b", { do: note("do"), undo: note("undo"), retry })
       .wait("paid", { signal: "paid", within: "3d" })
       .afterAbort("sorry", { needs: ["a.b"], do: note("sorry") });
@@ -157,7 +157,7 @@ suite("with a node", needsPostgres, () => {
       day: z.iso.date().transform((day) => new Date(day)),
     });
     const saga = step
-      .saga("typed", { ...settings, input })
+      .saga("typed", { ...settings, input, onExhausted: "abort" })
       .wait("paid", { signal: "paid", within: "1d", output: z.object({ amount: z.int() }) })
       .transaction("book", {
         needs: ["paid"],
@@ -180,7 +180,7 @@ suite("with a node", needsPostgres, () => {
     const step = fresh("short");
     const saga = step
       .saga("short", settings)
-      .transaction("a", { do: () => 1 })
+      .transaction("a", { do: () => 1, compensation: "easy" })
       .branch("b", { resource: "shop", kind: "step", do: "POST /b", undo: "DELETE /b" });
     handler = step.mount(saga);
     await step.register(node.client);
@@ -226,7 +226,7 @@ suite("with a node", needsPostgres, () => {
 
   test("a function that would answer later commits nothing", async () => {
     const step = fresh("later");
-    const saga = step.saga("later", settings).transaction("a", {
+    const saga = step.saga("later", { ...settings, onExhausted: "abort" }).transaction("a", {
       do: ({ db }) => db.query("CREATE TABLE later ()").then(() => LATER),
       retry: { attempts: 1 },
     });

@@ -80,18 +80,17 @@ test("each wait tells of a pause, and a retry resumes the run", async () => {
 test("a type that a deployment has broken cancels no run that pauses", async () => {
   const rejected = new Set<string>();
   const input = z.object({ name: z.string().refine((name) => !rejected.has(name), "a new rule") });
-  const last = { ...WORK, retry: ONCE };
-  const broken = saga("broken", { ...V1, input, onExhausted: "pause" })
-    .external("first", { retry: ONCE, do: ({ input }) => rejected.add(input.name).size })
+  const last = { ...WORK, retry: ONCE, compensation: "easy" } as const;
+  const broken = saga("broken", { ...V1, input })
+    .external("first", { ...last, do: ({ input }) => rejected.add(input.name).size })
     .external("pauses", { ...last, if: "input.name == 'pauses'" })
     .external("aborts", { ...last, onExhausted: "abort" });
   await node.worker(broken, QUIET);
   const run = (name: string) => hf.saga("broken", { gid: `broken-${name}`, input: { name } });
   await assert.rejects(run("pauses"), { step: "pauses", exception: /a new rule/ });
   await assert.rejects(run("aborts"), /bad_input/);
-  // No function has accepted this input, so the fault is the caller's.
   rejected.add("first");
-  await assert.rejects(run("first"), /bad_input/);
+  await assert.rejects(run("first"), { step: "first", exception: /a new rule/ });
 
   rejected.clear();
   await hf.transport.request("POST", "/v1/transactions/broken-pauses:retry", { body: {} });

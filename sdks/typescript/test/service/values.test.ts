@@ -13,8 +13,11 @@ import { writeData, writeInput, writeOutput } from "../../src/sagas/values.js";
 import { type TestNode, startNode } from "../../src/testing.js";
 import { steps } from "../../src/web.js";
 import { type TestDatabase, needsPostgres, newPostgres } from "../support/databases.js";
+import { storeEarlier } from "../support/earlier.js";
 import { type TestServer, serve } from "../support/http.js";
 import { listener, sagaCall } from "./support.js";
+
+const EASY = { compensation: "easy" } as const;
 
 const Approved = z.object({ id: z.string() });
 const Declined = z.object({ id: z.string(), reason: z.string() });
@@ -156,7 +159,7 @@ suite("with a node", needsPostgres, () => {
     const saga = step
       .saga(name, { version: 1, resource: "shop", input })
       .transaction("first", { do: note, undo: note })
-      .transaction("second", { do: note })
+      .transaction("second", { ...EASY, do: note })
       .wait("never", { require: "first != null" });
     handler = step.mount(saga);
     await step.register(node.client);
@@ -170,7 +173,7 @@ suite("with a node", needsPostgres, () => {
     };
   }
 
-  test("nothing is null for functions, and conditions see that the step has run", async (t) => {
+  test("with plain keys, nothing is null for functions, but not for conditions", async (t) => {
     const warn = t.mock.method(process, "emitWarning", () => undefined);
     const [step, seen] = [steps({ pool: db.pool, secret: false }), [] as unknown[]];
     const work = () => Promise.resolve();
@@ -182,22 +185,24 @@ suite("with a node", needsPostgres, () => {
         undo: ({ output }) => seen.push(output),
         on_refusal: "continue",
       })
-      .transaction("gift", { do: work, if: "true" })
-      .transaction("skipped", { do: work, if: "false" })
-      .transaction("no_row", { do: () => ([] as string[])[0] ?? null, if: "true" })
-      .transaction("always", { do: work })
-      .transaction("earlier", { do: work })
-      .transaction("sized", { do: work })
-      .transaction("unasked", { do: work, on_refusal: "continue" })
+      .transaction("gift", { ...EASY, do: work, if: "true" })
+      .transaction("skipped", { ...EASY, do: work, if: "false" })
+      .transaction("no_row", { ...EASY, do: () => ([] as string[])[0] ?? null, if: "true" })
+      .transaction("always", { ...EASY, do: work })
+      .transaction("earlier", { ...EASY, do: work })
+      .transaction("sized", { ...EASY, do: work })
+      .transaction("unasked", { ...EASY, do: work, on_refusal: "continue" })
       .wait("check", { require: `card != null && null != outputs['gift'] && ${nulls}` })
       .wait("empty", { require: "sized == {}" })
       .wait("exact", { require: "!refused(unasked) && skipped == null" })
       .transaction("note", {
+        ...EASY,
         needs: ["card", "gift", "earlier", "sized", "unasked"],
         do: ({ outputs }) => seen.push(outputs),
       })
       .wait("end", { require: "input.commits" })
       .afterAbort("sorry", { do: () => seen.push("sorry"), if: "earlier != null" });
+    await storeEarlier(node, saga);
     handler = step.mount(saga);
     await step.register(node.client);
     await assert.rejects(node.client.saga(saga, { gid: "undone", input: { commits: false } }));
@@ -215,14 +220,16 @@ suite("with a node", needsPostgres, () => {
     const [step, rows] = [steps({ pool: db.pool, secret: false }), [] as { id: string }[]];
     const saga = step
       .saga("missing", { version: 1, resource: "shop" })
-      .transaction("short", { do: () => rows[0], if: "true" })
+      .transaction("short", { ...EASY, do: () => rows[0], if: "true" })
       .transaction("field", {
+        ...EASY,
         do() {
           return rows.at(-1)?.id;
         },
         on_refusal: "continue",
       })
       .transaction("named", {
+        ...EASY,
         do() {
           const [row] = rows;
           return row;
@@ -230,6 +237,7 @@ suite("with a node", needsPostgres, () => {
         if: "true",
       })
       .wait("check", { require: "short == null && field == null && named == null" });
+    await storeEarlier(node, saga);
     handler = step.mount(saga);
     await step.register(node.client);
     await node.client.saga(saga, { gid: "missing", input: {} });

@@ -8,6 +8,7 @@ import { Handfast, Refusal, type Schema, saga, type wire } from "../../src/index
 import { type TestNode, startNode } from "../../src/testing.js";
 import { until } from "../support/http.js";
 import { gidOf } from "../support/starts.js";
+import { storeEarlier } from "../support/earlier.js";
 import { collectWarnings } from "../support/warnings.js";
 
 const V1 = { version: 1 };
@@ -185,8 +186,8 @@ test("an undo can be a method of a class", async () => {
 test("each start prints every finding of lint", async (t) => {
   const warnings = collectWarnings(t, "HANDFAST_LINT");
   const order = saga("linted", V1)
-    .external("a", { do: () => 1 })
-    .external("b", { do: () => 1 });
+    .external("a", { do: () => 1, compensation: "none" })
+    .external("b", { do: () => 1, undo: () => 1 });
   for (const start of ["stores", "compares"]) {
     await node.worker(order);
     const { findings = [] } = await node.client.transport.request<wire.Saga>(
@@ -213,9 +214,11 @@ for (const [name, condition, count] of [
     const order = saga(`fallback-${name}`, V1)
       .external("card", {
         on_refusal: "continue",
+        compensation: "easy",
         do: ({ gid }) => (gid === "free" ? { free: true } : undefined),
       })
       .external("invoice", { if: condition, do: () => "sent" });
+    if (count > 0) await storeEarlier(node, order);
     await node.worker(order);
     assert.equal(warnings.length, count);
     for (const warning of warnings) assert.match(warning, /`refused\(card\)` or `ran\(card\)`/);
@@ -321,13 +324,10 @@ class PendingReceipt {
 
 for (const result of [new PendingReceipt(), new Map([["book", Promise.resolve("declined")]])]) {
   const name = `unawaited-${result.constructor.name.toLowerCase()}`;
-  test(`a promise fails its step only within an output that is read: ${name}`, async () => {
+  test(`a promise fails its step only within an output that may be read: ${name}`, async () => {
     const step = { retry: { attempts: 1 }, do: () => result };
     const read = saga(name, V1).external("pay", { ...step, undo: ({ output }) => output });
-    const unread = saga(`${name}-unread`, V1).external("pay", {
-      ...step,
-      undo: (call) => call.key,
-    });
+    const unread = saga(`${name}-unread`, V1).external("pay", step);
     await node.worker([read, unread], QUIET);
     await assert.rejects(node.client.saga(read, { input: {} }), /a Promise: await it/);
     await node.client.saga(unread, { input: {} });

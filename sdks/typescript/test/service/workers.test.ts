@@ -43,26 +43,6 @@ async function cancelled({ signal }: SagaAttempt): Promise<string> {
   return (signal.reason as CancelledError).reason;
 }
 
-test("a definition has only the user's retries, and the output for an undo that may take it", () => {
-  const work = () => 1;
-  const [a, b, c, d, tell] = saga("s", { ...V1, workers: "team" })
-    .external("a", { do: work, undo: ({ output }) => output, timeout: "2h" })
-    .external("b", { do: work, undo: ({ key }) => key, undo_timeout_ms: 5, retry: ONCE })
-    .external("c", { do: work, undo: (call) => String(call) })
-    .external("d", { do: work, undo: () => "output" })
-    .afterCommit("tell", { do: work, timeout: "1s" })
-    .definition().branches;
-  const [call, input, limit] = ["RUN /s/1/a", "{{input}}", { call_ms: 7_200_000 }];
-  assert.deepEqual(a, {
-    ...{ name: "a", resource: "team", kind: "step", retry: limit, undo_retry: limit },
-    do: { call, body: { input } },
-    undo: { call, body: { input, output: "{{a?}}" } },
-  });
-  assert.deepEqual([b?.retry, b?.undo_retry, c?.retry], [ONCE, { call_ms: 5 }, undefined]);
-  const hasOutput = [b, c, d].map((branch) => JSON.stringify(branch?.undo).includes("output"));
-  assert.deepEqual([hasOutput, tell?.retry], [[false, true, false], { call_ms: 1000 }]);
-});
-
 test("a mistake in a saga or a worker names its cure", () => {
   const [hf, work] = [new Handfast("http://127.0.0.1:1"), { do: () => 1 }];
   const step = steps({ pool: new pg.Pool(), secret: false });
@@ -148,7 +128,11 @@ suite("with a node", () => {
     collectWarnings(t, "HANDFAST_LINT");
     const printed = t.mock.method(console, "error", () => undefined);
     const [undone, sorry] = [[] as unknown[], [] as unknown[]];
-    const results = saga("results", { ...V1, input: z.object({ end: z.string() }) })
+    const results = saga("results", {
+      ...V1,
+      onExhausted: "abort",
+      input: z.object({ end: z.string() }),
+    })
       .external("first.step", {
         do: () => ({ id: 2n ** 70n + 1n }),
         undo: ({ output }) => void undone.push(output),
@@ -189,7 +173,10 @@ suite("with a node", () => {
 
   test("an input that only the SDK refuses needs no undo", async () => {
     const input = z.object({ n: z.int().refine((n) => n > 0) });
-    const picky = saga("picky", { ...V1, input }).external("a", { do: () => 1, undo: () => 1 });
+    const picky = saga("picky", { ...V1, input, onExhausted: "abort" }).external("a", {
+      do: () => 1,
+      undo: () => 1,
+    });
     await node.worker(picky);
     await assert.rejects(hf.saga("picky", { gid: "picky", input: { n: 0 } }), /bad_input/);
     assert.equal((await node.settle("picky")).state, "aborted");
@@ -200,18 +187,17 @@ suite("with a node", () => {
     const work = () => "x".repeat(300_000);
     const long = saga("long", V1)
       .external("read", { do: work, undo: ({ output }) => void undone.push(output) })
-      .external("unread", { do: work, undo: () => void undone.push("unread") })
       .wait("check", { require: "!input.refuses" });
     await node.worker(long, QUIET);
     const run = await hf.saga(long, { input: { refuses: false } });
     assert.throws(() => run.output("read"), /too long to keep/);
     await assert.rejects(hf.saga(long, { gid: "long", input: { refuses: true } }));
-    assert.deepEqual([(await node.settle("long")).state, undone], ["aborted", ["unread", null]]);
+    assert.deepEqual([(await node.settle("long")).branches?.[0]?.state, undone], ["stuck", []]);
   });
 
   test("a timeout cancels a function, which is done if it returns all the same", async () => {
     const slow = saga("slow", V1)
-      .external("returns", { timeout_ms: 20, do: cancelled })
+      .external("returns", { timeout_ms: 20, compensation: "easy", do: cancelled })
       .external("throws", {
         ...{ timeout_ms: 20, retry: ONCE, if: "input.throws" },
         do: (call) => cancelled(call).then(() => assert.fail("stopped")),
@@ -330,8 +316,8 @@ suite("with a node", () => {
           : fetch(url, init),
     });
     const sized = saga("sized", V1)
-      .external("long", { do: () => "xxxx" })
-      .external("short", { do: () => "x", after: [] });
+      .external("long", { do: () => "xxxx", compensation: "easy" })
+      .external("short", { do: () => "x", after: [], compensation: "easy" });
     const worker = await limited.worker(sized).start();
     t.after(() => worker.stop());
     const run = await hf.saga(sized, { input: {} });

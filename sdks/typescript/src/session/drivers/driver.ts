@@ -27,6 +27,8 @@ export interface Loan {
 /** A real connection. */
 export interface DriverConnection {
   readonly dialect: Dialect;
+  /** The driver's own object, whose methods send all statements. */
+  readonly real: object;
   /** The same object whenever the pool gives this connection out, if the driver has one. */
   readonly lasting?: object;
   /** Sends a statement of the SDK, and returns its rows. It throws only through its promise. */

@@ -3,6 +3,7 @@
 import type { EventEmitter } from "node:events";
 
 import { withoutScope } from "../scope.js";
+import { refusalOfWrite } from "../unjoined.js";
 import {
   type DriverConnection,
   type DriverPool,
@@ -40,6 +41,10 @@ export class MariadbConnection implements DriverConnection {
 
   constructor(client: object) {
     this.client = client as Client;
+  }
+
+  get real(): object {
+    return this.client;
   }
 
   async query(sql: string, values?: unknown): Promise<unknown> {
@@ -114,6 +119,8 @@ export function mariadbPool(pool: object): DriverPool {
       for (const name of STATEMENTS) {
         replaceMethod(pool, name, (original, args) => {
           const lent = lender() as Promise<Client> | undefined;
+          const refusal = lent ? undefined : refusalOfWrite(sqlOf(args[0]), "mysql");
+          if (refusal) return Promise.reject(refusal);
           if (!lent) return withoutScope(() => original(...args));
           return lent.then((client) => client[name](...args).finally(() => void client.release()));
         });

@@ -139,6 +139,10 @@ export class Mysql2Connection implements DriverConnection {
     this.#client = client as PromiseConnection;
   }
 
+  get real(): object {
+    return this.#client.connection;
+  }
+
   get lasting(): object {
     return this.#client.connection;
   }

@@ -40,6 +40,10 @@ export class PostgresConnection implements DriverConnection {
     this.#client = client as Client;
   }
 
+  get real(): object {
+    return this.#client;
+  }
+
   async query(sql: string, values?: unknown): Promise<unknown> {
     const result = await this.#client.query(sql, values);
     // Several statements give a list of results.

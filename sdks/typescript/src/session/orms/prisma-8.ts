@@ -2,16 +2,16 @@
 
 import type { EventEmitter } from "node:events";
 
+import type { Enter } from "../block.js";
+import { searchLoadedDrivers } from "../driver-classes.js";
 import { type DriverPool, type Method, replaceMethod } from "../drivers/driver.js";
-import { watchPoolClass } from "../pool-classes.js";
 import { Scope, runCall, withoutScope } from "../scope.js";
-import { type Orm, loadedPrototypes, oncePerObject } from "./orm.js";
+import { type Orm, oncePerObject } from "./orm.js";
 
 interface Client {
   runtime(): { driver: { acquireConnection(): Promise<{ release(): unknown }> } };
 }
 
-const PG_FILE = /[\\/]pg[\\/]lib[\\/]index\.js$/;
 const NOT_FOUND =
   "the pool of this Prisma client was not found: create the client with " +
   "`postgres({ contract, pg: pool })`, and join that pool";
@@ -20,9 +20,7 @@ const pools = new WeakMap<object, object>();
 
 /** The driver keeps its pool private, so it is asked for a connection, and stopped at the pool. */
 function findPool(client: Client): object {
-  for (const poolClass of loadedPrototypes(PG_FILE, "Pool", "connect")) {
-    watchPoolClass(poolClass, "connect");
-  }
+  searchLoadedDrivers();
   const { driver } = client.runtime();
   const probe = new Scope("operation");
   probe.onOtherPool = (pool) => {
@@ -69,7 +67,38 @@ export function introduceToPrisma(
   });
 }
 
-/** `join` returns the client itself. */
+const MEMBERS_THAT_QUERY: unknown[] = ["orm", "query", "execute", "runtime", "transaction"];
+
+/** A collection, a runtime, or a result that sends its statement only when it is read. */
+function mayQuery(value: unknown): value is object {
+  if (typeof value !== "object" || value === null) return false;
+  return "ctx" in value || "execute" in value || Symbol.asyncIterator in value;
+}
+
+/**
+ * Prisma has no client for one connection, so the pool must find the block in each call's context.
+ * This view enters the block for each call, and so do the views of what such calls return.
+ */
+function boundView(real: object, enter: Enter, members?: unknown[]): object {
+  return new Proxy(real, {
+    get(target, name): unknown {
+      const member: unknown = Reflect.get(target, name);
+      if (members?.includes(name) === false || name === "constructor") return member;
+      if (typeof member !== "function") {
+        // `orm` and its namespaces only lead to the collections.
+        const isPath = typeof member === "object" && member !== null && !mayQuery(target);
+        return isPath || name === "orm" ? boundView(member as object, enter) : member;
+      }
+      return (...args: unknown[]) => {
+        const result = enter(() => (member as Method).apply(target, args));
+        const isIterator = name === Symbol.asyncIterator;
+        return isIterator || mayQuery(result) ? boundView(result as object, enter) : result;
+      };
+    },
+  });
+}
+
+/** `join` returns a view of the client. */
 export const prisma8: Orm = {
   recognizes: (source) => "contract" in source && "orm" in source && "runtime" in source,
 
@@ -78,5 +107,5 @@ export const prisma8: Orm = {
     return pools.get(source) ?? withoutScope(() => findPool(source as Client));
   },
 
-  handle: (source) => source,
+  handle: (source, enter) => boundView(source, enter, MEMBERS_THAT_QUERY),
 };

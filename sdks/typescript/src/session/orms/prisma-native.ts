@@ -26,7 +26,6 @@ const guardedRuntimes = new Map<string, boolean>();
 function usesJoinedPool({ _engine, _engineConfig }: Client): boolean {
   const { adapterName = "", externalPool } = _engineConfig?.adapter ?? {};
   if (_engine?.name === "ClientEngine" || !ADAPTERS.includes(adapterName)) return false;
-  if (Block.isInHandler()) return false;
   // Old adapters hide their pool.
   if (externalPool === undefined) return currentScope() !== undefined;
   return externalPool !== null && Block.joined(driverPoolOf(externalPool).core) !== undefined;
@@ -43,7 +42,6 @@ const guardCalls = oncePerObject((clientClass: object) =>
  * @returns The refusal, if the client's class cannot be found.
  */
 export function guardNativeEngine(): Error | undefined {
-  if (Block.isInHandler()) return undefined;
   const runtime = NATIVE_RUNTIME.exec(callStack())?.[0];
   if (!runtime) return undefined;
   if (!guardedRuntimes.has(runtime)) {
