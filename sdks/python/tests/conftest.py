@@ -99,3 +99,17 @@ async def app(worlds, kind, library, monkeypatch):
         app = App(world, library, await connect(stack, world[0], library))
         yield app
         await done(app.hf.close())
+
+
+@pytest.fixture
+def no_session_hooks():
+    """The import of filedepot gives hooks to all sessions, which then refuse a late commit."""
+    from sqlalchemy import event, orm
+
+    dispatch, names = orm.Session().dispatch, ("after_commit", "after_soft_rollback")
+    hooks = [(name, hook) for name in names for hook in getattr(dispatch, name)]
+    for name, hook in hooks:
+        event.remove(orm.Session, name, hook)
+    yield
+    for name, hook in hooks:
+        event.listen(orm.Session, name, hook)

@@ -172,6 +172,7 @@ async def test_a_cut_that_was_joined_without_await_raises(app):
 
 
 @both("session", "connection", "psycopg", "async_session", "async_psycopg")
+@pytest.mark.usefixtures("no_session_hooks")
 async def test_a_write_of_a_task_that_outlives_a_called_block_aborts(app):
     is_async = "async" in app.library
     ended = asyncio.Event() if is_async else threading.Event()

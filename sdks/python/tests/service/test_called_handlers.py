@@ -324,18 +324,6 @@ def test_postgres_aborts_for_a_write_in_a_callback_of_the_view(services, tx):
     assert not has(services, tx.gid)
 
 
-@pytest.fixture
-def no_session_hooks():
-    """The import of filedepot gives hooks to all sessions, which then refuse a late commit."""
-    dispatch, names = sa.orm.Session().dispatch, ("after_commit", "after_soft_rollback")
-    hooks = [(name, hook) for name in names for hook in getattr(dispatch, name)]
-    for name, hook in hooks:
-        sa.event.remove(sa.orm.Session, name, hook)
-    yield
-    for name, hook in hooks:
-        sa.event.listen(sa.orm.Session, name, hook)
-
-
 @pytest.mark.usefixtures("no_session_hooks")
 @pytest.mark.parametrize("serve", [flask_service, fastapi_service])
 def test_postgres_warns_of_a_write_in_a_hook_of_the_application(services, tx, serve, caplog):
