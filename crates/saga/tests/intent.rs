@@ -17,13 +17,13 @@ fn findings(card: &str, fields: &str) -> String {
         "day": { "type": "string", "format": "date", "default": "2026-01-01" },
     } }));
     let own = lint(&definition).into_iter().filter(|it| it.branch.as_deref() != Some("card"));
-    Vec::from_iter(own.map(|it| format!("{}: {}", it.code, it.better))).join("\n")
+    Vec::from_iter(own.map(|it| format!("{}: {}", it.code, it.message))).join("\n")
 }
 
 const CARD: &str = "kind: step, do: POST /, undo: DELETE /, on_refusal: continue";
 
 #[track_caller]
-fn assert_warns(fields: &str, code: &str, cure: &str) {
+fn assert_refuses(fields: &str, code: &str, cure: &str) {
     let found = findings(CARD, fields);
     assert!(found.starts_with(code) && found.contains(cure), "{fields}: {found}");
 }
@@ -31,8 +31,8 @@ fn assert_warns(fields: &str, code: &str, cure: &str) {
 #[test]
 fn an_operator_on_two_strings_needs_a_conversion() {
     let cure = "`string(input.year) + string(input.month)`";
-    assert_warns("do: 'POST /{{input.year + input.month}}'", "ambiguous_strings", cure);
-    assert_warns("do: POST /, if: input.year < input.month", "ambiguous_strings", "double(");
+    assert_refuses("do: 'POST /{{input.year + input.month}}'", "ambiguous_strings", cure);
+    assert_refuses("do: POST /, if: input.year < input.month", "ambiguous_strings", "double(");
     for clear in [
         "string(input.year) + input.month",
         "input.year + \"-\" + input.month",
@@ -47,7 +47,7 @@ fn an_operator_on_two_strings_needs_a_conversion() {
 fn a_value_between_quotes_needs_json_or_raw() {
     let call = |rest: &str| format!("do: {{call: POST /, {rest}}}");
     let query = call(r#"body: {expr: 'up{job="{{input.year}}"}'}"#);
-    assert_warns(&query, "value_between_quotes", "{{json(input.year)}}");
+    assert_refuses(&query, "value_between_quotes", "{{json(input.year)}}");
     for clear in [
         "body: {expr: 'up{job={{json(input.year)}}}'}",
         r#"body: {text: 'a "{{raw(input.year)}}" and {{input.month}}'}"#,
@@ -65,7 +65,7 @@ fn a_done_condition_needs_one_for_the_undo() {
         format!("do: POST /, responses: {{done: [body.status == 'paid']}}, {undo}")
     };
     for rules in ["", "404"] {
-        assert_warns(&with(rules), "undo_without_done", "its own rule");
+        assert_refuses(&with(rules), "undo_without_done", "its own rule");
     }
     for rules in ["2xx", "body.status == 'refunded'"] {
         assert_eq!(findings(CARD, &with(rules)), "", "{rules}");
@@ -75,7 +75,7 @@ fn a_done_condition_needs_one_for_the_undo() {
 #[test]
 fn a_rule_outside_2xx_names_its_status() {
     let with = |rule: &str| format!("do: POST /, responses: {{refused: [\"{rule}\"]}}");
-    assert_warns(&with("status >= 500 && body.s == 'error'"), "rule_without_status", "status in");
+    assert_refuses(&with("status >= 500 && body.s == 'error'"), "rule_without_status", "status in");
     for rule in ["status in [400, 500] && body.s == 'error'", "status < 300 && body.no", "body.no"]
     {
         assert_eq!(findings(CARD, &with(rule)), "", "{rule}");
@@ -85,7 +85,7 @@ fn a_rule_outside_2xx_names_its_status() {
 #[test]
 fn a_step_is_tested_with_ran_or_refused() {
     let cure = "`ran(card)` or `refused(card)`";
-    assert_warns("do: POST /, if: card == null", "step_compared_with_null", cure);
+    assert_refuses("do: POST /, if: card == null", "step_compared_with_null", cure);
     for test in ["card != null", "ran(card)"] {
         assert_eq!(findings(CARD, &format!("do: 'POST /{{{{card.id}}}}', if: {test}")), "");
     }
