@@ -4,6 +4,7 @@ mod comparison;
 mod escapes;
 mod evidence;
 mod failures;
+mod pauses;
 
 use serde_json::{Value, json};
 

@@ -117,7 +117,7 @@ async fn what_waits_in_its_lane_waits_there_once() {
 #[tokio::test]
 async fn after_a_restart_the_order_is_that_of_the_decisions() {
     let service = Service::start(|heard| match heard.call.as_str() {
-        "POST /slow" => (202, Json::Null),
+        "POST /slow" => (425, Json::Null),
         _ => (0, Json::Null),
     });
     let service = service.await;

@@ -172,7 +172,8 @@ async fn a_mail_that_is_accepted_is_sent_once_or_gets_stuck_with_its_cure() {
     run(&world, "b", &[mail(json!({ "retry": { "attempts": 2, "first": "10ms" } }))]).await;
     let stuck = until(&world, "b", |it| it["branches"][0]["state"] == "stuck").await;
     let cure = stuck["branches"][0]["cure"].as_str().unwrap();
-    assert!(cure.contains("handfast tx edit b mail --response done=202"), "{cure}");
+    assert!(cure.contains("handfast tx resolve b mail --done"), "{cure}");
+    assert_eq!(service.calls().len(), 2);
     let rule = json!({ "name": "mail", "resource": "svc", "responses": { "done": [202] } });
     while edit(&world, "b", rule.clone()).await.code() == "call_under_way" {}
     ends(&world, "b", "committed").await;

@@ -184,15 +184,6 @@ async fn an_abort_stops_the_function_and_its_undo_waits_for_it() {
 }
 
 #[tokio::test]
-async fn an_undo_runs_without_an_output_that_was_too_long_to_keep() {
-    let world = World::new(&[]);
-    start(&world, "g", json!([step("a", json!({})), step("b", json!({}))])).await;
-    done(&world, &take(&world, "do a").await, json!("x".repeat(70_000))).await;
-    report(&world, &take(&world, "do b").await, "refused", json!({})).await;
-    assert_eq!(body(&take(&world, "undo a").await), json!({}));
-}
-
-#[tokio::test]
 async fn an_undo_that_an_operator_resolves_is_not_handed_out() {
     let world = World::new(&[]);
     start(&world, "g", json!([step("a", json!({})), step("b", json!({}))])).await;

@@ -115,7 +115,7 @@ async fn a_service_says_when_to_ask_again() {
         ("425", 500),
         ("202\nretry-after: 3\r\n", 3_000),
         ("202\nretry-after: 0\r\n", 100),
-        ("202\nretry-after: 999999999999999999\r\n", 300_000),
+        ("202\nretry-after: 999999999999999999\r\n", 366 * 86_400_000),
         // A date is that of the service's own clock.
         (
             "202\nretry-after: Wed, 21 Oct 2026 07:28:09 GMT\r\n\
@@ -123,7 +123,7 @@ async fn a_service_says_when_to_ask_again() {
             9_000,
         ),
         ("202\nretry-after: Wed, 21 Oct 2015 07:28:00 GMT\r\n", 100),
-        ("202\nretry-after: Mon, 21 Oct 2115 07:28:00 GMT\r\n", 300_000),
+        ("202\nretry-after: Mon, 21 Oct 2115 07:28:00 GMT\r\n", 366 * 86_400_000),
         ("202\nretry-after: Wed, 41 Oct 2026 07:28:00 GMT\r\n", 500),
         ("202\nretry-after: -1\r\n", 500),
     ];
@@ -143,7 +143,7 @@ async fn who_is_turned_away_comes_back_when_he_is_told_to() {
         ("429\nretry-after: soon\r\n", 0, false),
         ("429", 0, false),
         ("503\nretry-after: 3\r\n", 3_000, true),
-        ("503\nretry-after: 86400\r\n", 300_000, true),
+        ("503\nretry-after: 86400\r\n", 86_400_000, true),
         ("408\nretry-after: 1\r\n", 1_000, true),
     ];
     let bed = Bed::start(move |number, _| Said::With(cases[number - 1].0.into(), String::new()));

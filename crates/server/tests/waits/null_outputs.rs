@@ -96,9 +96,10 @@ async fn a_saga_whose_undo_needs_a_skipped_branch_runs_unless_it_must_abort() {
     .await;
     let run = async |name: &str, later: &[Json]| {
         let branches = [&[step("book"), gift()], later].concat();
-        let saga = json!({ "name": name, "version": 1, "branches": branches }).to_string();
+        let saga = json!({ "name": name, "version": 1, "branches": branches,
+            "defaults": { "on_exhausted": "abort" } });
         let put = Request::put(format!("/v1/sagas/{name}"));
-        let put = put.header("content-type", "application/json").body(Body::from(saga));
+        let put = put.header("content-type", "application/json").body(Body::from(saga.to_string()));
         let findings = world.send(put.unwrap()).await.body["findings"].to_string();
         assert!(findings.contains("output_may_be_null"), "{name}: {findings}");
         let body = json!({ "gid": name, "wait": "none" });
