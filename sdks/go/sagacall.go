@@ -84,8 +84,8 @@ func (f functions[In, Out, T]) unrecordable(received *ServiceCall, cause error) 
 	if !f.isExternal || f.undo == nil {
 		return nil, mistake("%w", cause)
 	}
-	received.logger.Error("handfast: a step is done, but its output is lost, so its undo cannot run",
-		"gid", received.GID, "step", f.output.name, "error", cause)
+	const text = "handfast: a step is done, but its output is lost, so its undo cannot run"
+	received.logger.Error(text, "gid", received.GID, "step", f.output.name, "error", cause)
 	return values.Lost(cut(cause.Error(), messageBytesMax)), nil
 }
 

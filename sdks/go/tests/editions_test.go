@@ -139,7 +139,10 @@ func TestAWorkerRunsNothingForACallWithoutAKey(t *testing.T) {
 	})
 	saga, name := workerSaga()
 	handfast.WorkerStep(saga, branch{Name: "a", Retry: once},
-		func(context.Context, *orderCall) (any, error) { t.Error("it has run"); return nil, nil }, nil)
+		func(context.Context, *orderCall) (any, error) {
+			t.Error("it has run")
+			return nil, nil
+		}, nil)
 	client := must(handfast.New(handfast.Config{URL: node.URL, Transport: older}))
 	worker := client.Worker(quietWorker, saga)
 	must(0, worker.Start(t.Context()))
@@ -214,7 +217,7 @@ func TestANewVersionNeedsExplicitForms(t *testing.T) {
 		{ForEach: "input.gifts", If: "has(input.gifts)"}: "",
 	} {
 		saga, _ := workerSagaOf[cart]()
-		options.Name = "next"
+		options.Name, options.Compensation = "next", "none"
 		handfast.WorkerStep(saga, branch{Name: "list", Compensation: "none"}, list, nil)
 		handfast.WorkerStep(saga, *options, list, nil)
 		if _, err := saga.Definition(); cure != "" {
@@ -231,7 +234,8 @@ func TestANullTestOfAStepThatMayNotRunIsRefused(t *testing.T) {
 	nothing := func(context.Context, *handfast.SagaCall[cart]) (*int, error) { return nil, nil }
 	declare := func(condition string) error {
 		saga, _ := workerSagaOf[cart]()
-		handfast.WorkerStep(saga, branch{Name: "card", OnRefusal: "continue"}, nothing, nil)
+		card := branch{Name: "card", OnRefusal: "continue", Compensation: "none"}
+		handfast.WorkerStep(saga, card, nothing, nil)
 		handfast.WorkerStep(saga, branch{Name: "bill", If: condition}, nothing, nil)
 		_, err := saga.Definition()
 		return err

@@ -91,7 +91,7 @@ func TestEachRunOfASagaAppendsAnEventOfItsOwn(t *testing.T) {
 	}
 	name := rand.Text()
 	saga := handfast.NewSaga[input](handfast.SagaConfig{Name: name, Version: 1})
-	handfast.WorkerStep(saga, handfast.Branch{Name: "pay"},
+	handfast.WorkerStep(saga, handfast.Branch{Name: "pay", Compensation: "none"},
 		func(_ context.Context, call *handfast.SagaCall[input]) (string, error) {
 			return call.GID, nil
 		}, nil)

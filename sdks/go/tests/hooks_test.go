@@ -48,6 +48,7 @@ func TestAHookSeesEachCallAndChangesNoResult(t *testing.T) {
 		{Name: rand.Text(), Version: 1},
 		{Name: rand.Text(), Version: 1, Resource: "shop", Prefix: "/" + rand.Text()},
 	} {
+		config.OnExhausted = "abort"
 		saga := handfast.NewSaga[order](config)
 		handfast.ExternalStep(saga, postgres.Database, branch{Name: "hold"},
 			func(ctx context.Context, _ *orderCall) (int, error) {
@@ -101,6 +102,6 @@ func TestAHookCanNeitherRefuseNorHideAPanic(t *testing.T) {
 			func(context.Context, *orderCall) (int, error) { panic("a bug") }, nil)
 		startHookedWorker(t, hook, saga)
 		_, err := saga.Run(t.Context(), hf, name, order{[]string{"a"}})
-		check(t, abortsFor(err, culprit), err)
+		check(t, pausesFor(err, culprit), err)
 	}
 }

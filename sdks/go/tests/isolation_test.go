@@ -33,7 +33,8 @@ func TestAStepItsUndoAndADeliveryRunAtTheirLevel(t *testing.T) {
 			func(ctx context.Context, db *sql.Tx, call *orderCall, _ any) error {
 				return note(ctx, db, call)
 			})
-		handfast.TransactionStep(saga, postgres.Database, branch{Name: "b"}, do, nil)
+		handfast.TransactionStep(saga, postgres.Database,
+			branch{Name: "b", Compensation: "none"}, do, nil)
 		handfast.TransactionStep(saga, postgres.Database, branch{Name: "c"},
 			func(context.Context, *sql.Tx, *orderCall) (any, error) {
 				return nil, handfast.Refuse("no")

@@ -34,6 +34,7 @@ func (closedBank) refund(_ context.Context, call *handfast.SagaCall[bookingInput
 // serveBooking returns a saga whose first try aborts, and whose second waits for a signal.
 func serveBooking(t *testing.T, config handfast.SagaConfig) *handfast.Saga[bookingInput] {
 	config.Labels = map[string]handfast.Template{"customer": "{{input.customer}}", "desk": "web"}
+	config.OnExhausted = "abort"
 	saga := handfast.NewSaga[bookingInput](config)
 	charge := branch{Name: "charge", Retry: once, UndoRetry: handfast.Retry{First: 1}}
 	handfast.ExternalStep(saga, postgres.Database, charge,

@@ -141,6 +141,7 @@ func TestAnExternalStepThatOnlyRetriesLaterIsUndoneWhenItsTimeIsOver(t *testing.
 	saga, name := newSaga()
 	var dos, undos atomic.Int32
 	charge := branch{Name: "charge", Retry: handfast.Retry{Attempts: 1, Within: 2 * time.Second}}
+	charge.OnExhausted = "abort"
 	handfast.ExternalStep(saga, postgres.Database, charge,
 		func(context.Context, *orderCall) (int, error) {
 			dos.Add(1)
@@ -172,7 +173,8 @@ func TestAHandlerThatRetriesLaterNamesTheTime(t *testing.T) {
 			handler.ServeHTTP(w, r)
 			header = w.Header()
 		}), rand.Text(), "do")
-		check(t, answer == "425 in-progress" && header.Get("Retry-After") == seconds, answer, header)
+		check(t, answer == "425 in-progress", answer)
+		check(t, header.Get("Retry-After") == seconds, header)
 	}
 }
 

@@ -147,7 +147,7 @@ func TestCallsFailFastButACommitKeepsItsRetries(t *testing.T) {
 	block := func(ctx context.Context, _ *handfast.Tx) error {
 		own.Kill()
 		attempts.Store(0)
-		_, start := client.StartSaga(ctx, handfast.SagaRun{Name: "a"})
+		_, start := client.StartSaga(handfast.OutsideTransaction(ctx), handfast.SagaRun{Name: "a"})
 		_, signal := client.Signal(ctx, "a", "a", nil)
 		_, open := client.Transaction(ctx, handfast.Request{}, nil)
 		lock := client.WithLock(ctx, handfast.Lock{Name: "a"}, nil)

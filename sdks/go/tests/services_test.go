@@ -105,13 +105,13 @@ func TestAFunctionReadsOnlyTheOutputsThatItNeeds(t *testing.T) {
 	saga := handfast.NewSaga[input](handfast.SagaConfig{
 		Name: "sum", Version: 1, Resource: "shop", Prefix: "/sum",
 	})
-	each := handfast.Branch{Name: "double", ForEach: "input.Prices"}
+	each := handfast.Branch{Name: "double", ForEach: "input.Prices", Compensation: "none"}
 	doubled := handfast.ExternalStep(saga, postgres.Database, each,
 		func(_ context.Context, c *call) (price int, _ error) {
 			err := c.Item(&price)
 			return 2 * price, err
 		}, nil)
-	handfast.ExternalStep(saga, postgres.Database, handfast.Branch{Name: "blind"},
+	handfast.ExternalStep(saga, postgres.Database, branch{Name: "blind", Compensation: "none"},
 		func(_ context.Context, c *call) (panicked bool, _ error) {
 			defer func() { panicked = recover() != nil }()
 			doubled.List(c)

@@ -78,9 +78,9 @@ func TestATypeThatADeploymentHasBrokenCancelsNoRunThatPauses(t *testing.T) {
 		name := rand.Text()
 		config := handfast.SagaConfig{Name: name, Version: 1}
 		saga := handfast.NewSaga[ruledInput](config)
-		first := handfast.WorkerStep(saga, branch{Name: "first", Retry: once},
+		first := handfast.WorkerStep(saga, branch{Name: "first", Compensation: "none", Retry: once},
 			func(context.Context, *call) (ruledOutput, error) { return "kept", nil }, nil)
-		handfast.WorkerStep(saga, branch{Name: "deploy"},
+		handfast.WorkerStep(saga, branch{Name: "deploy", Compensation: "none"},
 			func(_ context.Context, c *call) (int, error) {
 				brokenPart.Store(c.Input.Breaks)
 				return 1, nil

@@ -159,7 +159,7 @@ func TestARouteWorksBehindAProxyThatRemovesAPrefix(t *testing.T) {
 
 func TestAnItemThatDoesNotFitLeavesNothingToUndo(t *testing.T) {
 	saga, name := newSaga()
-	each := handfast.Branch{Name: "a", ForEach: "input.Lines"}
+	each := handfast.Branch{Name: "a", ForEach: "input.Lines", OnExhausted: "abort"}
 	handfast.ExternalStep(saga, postgres.Database, each,
 		func(_ context.Context, c *orderCall) (int, error) { return 0, c.Item(new(int)) },
 		func(_ context.Context, c *orderCall, _ *int) error { return c.Item(new(int)) })
@@ -182,8 +182,9 @@ func TestAnUndoIsStuckIfItsStepsOutputCouldNotBeRecorded(t *testing.T) {
 					return nil
 				})
 			handfast.ExternalStep(saga, postgres.Database, branch{Name: "ship"},
-				func(context.Context, *orderCall) (any, error) { return nil, handfast.Refuse("no") },
-				nil)
+				func(context.Context, *orderCall) (any, error) {
+					return nil, handfast.Refuse("no")
+				}, nil)
 			serve()
 			mustStart(saga.Start(t.Context(), hf, name, order{}))
 			postgres.expect(t, name, "aborting")

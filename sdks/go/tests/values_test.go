@@ -56,12 +56,13 @@ func sagaOf[In any]() (saga *handfast.Saga[In], name string) {
 func echo[In any](t *testing.T, list string) (_ *handfast.Saga[In], name string, seen chan In) {
 	saga, name := sagaOf[In]()
 	seen = make(chan In, 6)
-	first := handfast.TransactionStep(saga, postgres.Database, handfast.Branch{Name: "first"},
+	first := handfast.TransactionStep(saga, postgres.Database,
+		branch{Name: "first", Compensation: "none"},
 		func(_ context.Context, _ *sql.Tx, call *handfast.SagaCall[In]) (In, error) {
 			seen <- call.Input
 			return call.Input, nil
 		}, nil)
-	handfast.TransactionStep(saga, postgres.Database, handfast.Branch{Name: "second"},
+	handfast.TransactionStep(saga, postgres.Database, branch{Name: "second", Compensation: "none"},
 		func(_ context.Context, _ *sql.Tx, call *handfast.SagaCall[In]) (any, error) {
 			output, _ := first.Get(call)
 			seen <- call.Input
@@ -70,6 +71,7 @@ func echo[In any](t *testing.T, list string) (_ *handfast.Saga[In], name string,
 		}, nil, first)
 	for _, root := range []string{"input", "first"} {
 		branch := handfast.Branch{Name: "each-" + root, ForEach: root + "." + list}
+		branch.Compensation = "none"
 		handfast.TransactionStep(saga, postgres.Database, branch,
 			func(context.Context, *sql.Tx, *handfast.SagaCall[In]) (any, error) { return nil, nil },
 			nil)
@@ -172,7 +174,7 @@ func TestADefaultCanFollowFromTheInput(t *testing.T) {
 }
 
 func addZero[Out any](saga *handfast.Saga[struct{}], name string) {
-	handfast.TransactionStep(saga, postgres.Database, handfast.Branch{Name: name},
+	handfast.TransactionStep(saga, postgres.Database, branch{Name: name, Compensation: "none"},
 		func(context.Context, *sql.Tx, *handfast.SagaCall[struct{}]) (zero Out, _ error) {
 			return zero, nil
 		}, nil)
@@ -181,11 +183,10 @@ func addZero[Out any](saga *handfast.Saga[struct{}], name string) {
 func TestNilIsNothingOrAnEmptyList(t *testing.T) {
 	saga, name := sagaOf[struct{}]()
 	addZero[map[string]int](saga, "row")
-	addZero[[]int](saga, "asked")
 	addZero[[]int](saga, "rows")
 	paid := handfast.Branch{Name: "paid", Kind: handfast.Wait, Signal: "paid"}
 	handfast.AddBranch[any](saga, paid)
-	that := "row == null && asked == null && rows == [] && paid.Tags == []"
+	that := "ran(row) && row == null && rows == [] && paid.Tags == []"
 	check := handfast.Branch{Name: "check", Kind: handfast.Wait}
 	check.Require.That = that
 	handfast.AddBranch[any](saga, check)

@@ -215,12 +215,12 @@ func TestANullTestOfAStepThatMayReturnNilWarns(t *testing.T) {
 	inWorkerAndOnRoute(t, func(
 		t *testing.T, saga *handfast.Saga[order], name string, serve func() logLines,
 	) {
-		addReturning[map[string]bool](saga, branch{Name: "card", OnRefusal: "continue"}, nil)
-		addReturning(saga, branch{Name: "points", OnRefusal: "continue"}, struct{}{})
+		addReturning[map[string]bool](saga, branch{Name: "card"}, nil)
+		addReturning(saga, branch{Name: "points"}, struct{}{})
 		addReturning[any](saga, branch{Name: "gift"}, nil)
 		condition := "card == null && points == null && gift.code == null"
 		addReturning(saga, branch{Name: "invoice", If: condition}, 1)
-		addReturning[*int](saga, branch{Name: "e-mail", OnRefusal: "continue"}, nil)
+		addReturning[*int](saga, branch{Name: "e-mail"}, nil)
 		addReturning(saga, branch{Name: "letter", If: `null == outputs["e-mail"]`}, 1)
 		found := serve().takeWarnings("returns nil")
 		check(t, len(found) == 2 && hasAll(found[0], name, "refused(card)", "ran(card)") &&
@@ -231,9 +231,10 @@ func TestANullTestOfAStepThatMayReturnNilWarns(t *testing.T) {
 func TestRanAndRefusedTellNilFromARefusal(t *testing.T) {
 	saga, name := workerSaga()
 	addReturning[any](saga, branch{Name: "card", OnRefusal: "continue"}, nil)
-	fallback := branch{Name: "invoice", If: "refused(card)"}
+	fallback := branch{Name: "invoice", If: "refused(card)", Compensation: "none"}
 	invoice := handfast.WorkerStep(saga, fallback, returning(1), nil)
-	ship := handfast.WorkerStep(saga, branch{Name: "ship", If: "ran(card)"}, returning(1), nil)
+	shipping := branch{Name: "ship", If: "ran(card)", Compensation: "none"}
+	ship := handfast.WorkerStep(saga, shipping, returning(1), nil)
 	addReturning(saga, branch{Name: "ask", If: "ran(card) && card == null"}, 1)
 	config, lines := loggedWorker()
 	node.Worker(t, config, saga)

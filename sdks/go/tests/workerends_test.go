@@ -131,7 +131,7 @@ func TestAKilledWorkerLosesNothingAndAPausedOneIsToldOfItsLoss(t *testing.T) {
 		must(0, program.Process.Signal(signal))
 		node.Worker(t, quietWorker, saga)
 		found := must(key.From(must(hf.Wait(t.Context(), name))))
-		check(t, strings.HasSuffix(line, " "+found) && strings.HasPrefix(found, name+"/"), line)
+		check(t, strings.HasSuffix(line, " "+found) && len(found) == 36, line)
 		if signal == syscall.SIGSTOP {
 			must(0, program.Process.Signal(syscall.SIGCONT))
 			program.lines.await(handfast.ErrCallLost.Error())

@@ -64,13 +64,16 @@ func (l logLines) await(text string) string {
 
 func TestTheCallerAndLaterFunctionsGetTypedOutputs(t *testing.T) {
 	saga, name := workerSaga()
-	each := handfast.WorkerStep(saga, branch{Name: "each", ForEach: "input.Lines"},
+	each := handfast.WorkerStep(saga,
+		branch{Name: "each", ForEach: "input.Lines", Compensation: "none"},
 		func(_ context.Context, call *orderCall) (line string, _ error) {
 			err := call.Item(&line)
 			return line + "!", err
 		}, nil)
-	large := handfast.WorkerStep(saga, branch{Name: "large"}, returning(uint64(1<<63+1)), nil)
-	none := handfast.WorkerStep(saga, branch{Name: "none"}, returning[*int](nil), nil)
+	large := handfast.WorkerStep(saga, branch{Name: "large", Compensation: "none"},
+		returning(uint64(1<<63+1)), nil)
+	none := handfast.WorkerStep(saga, branch{Name: "none", Compensation: "none"},
+		returning[*int](nil), nil)
 	long := handfast.WorkerStep(saga, branch{Name: "long"},
 		returning(map[string]any{"text": strings.Repeat("x", 300<<10)}), nil)
 	delivered := make(chan []string, 1)
@@ -109,7 +112,6 @@ func TestARefusalUndoesEachStepWithItsOutput(t *testing.T) {
 	}
 	handfast.WorkerStep(saga, branch{Name: "with.dot"}, returning("first"), undo)
 	handfast.WorkerStep(saga, branch{Name: "each", ForEach: "input.Lines"}, returning("item"), undo)
-	handfast.WorkerStep(saga, branch{Name: "long"}, returning(strings.Repeat("x", 300<<10)), undo)
 	handfast.WorkerStep(saga, branch{Name: "the.last"},
 		func(context.Context, *orderCall) (string, error) {
 			return "", fmt.Errorf("wrapped: %w", handfast.Refuse(map[string]int{"left": 3}))
@@ -125,17 +127,17 @@ func TestARefusalUndoesEachStepWithItsOutput(t *testing.T) {
 	for output := range undone {
 		outputs = append(outputs, output)
 	}
-	check(t, slices.Equal(outputs, []string{"nil", "nil", "item", "first"}), outputs)
+	check(t, slices.Equal(outputs, []string{"nil", "item", "first"}), outputs)
 }
 
 func TestWhatDoesNotFitLeavesAWorkerNothingToUndo(t *testing.T) {
 	item, itemName := workerSaga()
-	handfast.WorkerStep(item, branch{Name: "a", ForEach: "input.Lines"},
+	handfast.WorkerStep(item, branch{Name: "a", ForEach: "input.Lines", OnExhausted: "abort"},
 		func(_ context.Context, c *orderCall) (int, error) { return 0, c.Item(new(int)) },
 		func(_ context.Context, c *orderCall, _ *int) error { return c.Item(new(int)) })
 	output, outputName := workerSaga()
 	wait := branch{Name: "wait", Kind: handfast.Wait, Signal: "go", Within: time.Hour}
-	handfast.WorkerStep(output, branch{Name: "a"}, returning(1),
+	handfast.WorkerStep(output, branch{Name: "a", OnExhausted: "abort"}, returning(1),
 		func(context.Context, *orderCall, *int) error { return errOwn },
 		handfast.AddBranch[int](output, wait))
 	node.Worker(t, quietWorker, item, output)
@@ -164,7 +166,7 @@ func TestAFailureReachesTheCallerAndTheLog(t *testing.T) {
 		"error: \uFFFDäää":                      func() error { return long },
 	} {
 		saga, name := workerSaga()
-		handfast.WorkerStep(saga, branch{Name: "charge", Retry: once},
+		handfast.WorkerStep(saga, branch{Name: "charge", Retry: once, OnExhausted: "abort"},
 			func(context.Context, *orderCall) (int, error) { return 0, fail() }, nil)
 		config, lines := loggedWorker()
 		node.Worker(t, config, saga)
@@ -179,7 +181,7 @@ func TestAFailureReachesTheCallerAndTheLog(t *testing.T) {
 func TestAFunctionSeesWhyItIsCancelled(t *testing.T) {
 	for _, cause := range []error{handfast.ErrTimedOut, handfast.ErrRunAborted} {
 		saga, name := workerSaga()
-		step := branch{Name: "a", Retry: once}
+		step := branch{Name: "a", Retry: once, OnExhausted: "abort"}
 		if cause == handfast.ErrTimedOut {
 			step.Timeout, step.UndoTimeout = 300*time.Millisecond, time.Minute
 		}
@@ -310,7 +312,7 @@ func TestASagaMovesFromTheRouteToWorkersOfTwoVersions(t *testing.T) {
 func TestTheClockSkipsRetriesAndWaits(t *testing.T) {
 	saga, name := workerSaga()
 	hourly := handfast.Retry{Attempts: 3, First: time.Hour, Cap: time.Hour, Within: 24 * time.Hour}
-	attempts := handfast.WorkerStep(saga, branch{Name: "a", Retry: hourly},
+	attempts := handfast.WorkerStep(saga, branch{Name: "a", Compensation: "none", Retry: hourly},
 		func(_ context.Context, call *orderCall) (int, error) {
 			if call.Attempt < 3 {
 				return 0, errOwn
@@ -327,7 +329,7 @@ func TestTheClockSkipsRetriesAndWaits(t *testing.T) {
 func TestARefusedReportBlocksNoOtherResult(t *testing.T) {
 	var running, excess atomic.Int32
 	saga, _ := workerSaga()
-	handfast.WorkerStep(saga, branch{Name: "a", Retry: once},
+	handfast.WorkerStep(saga, branch{Name: "a", Retry: once, OnExhausted: "abort"},
 		func(_ context.Context, call *orderCall) (string, error) {
 			if now := running.Add(1); now > 3 {
 				excess.Store(now)

@@ -98,8 +98,8 @@ func (c *command) declare(saga codeSaga) *handfast.Saga[order] {
 	return declared.Saga
 }
 
-// timeoutOf stands for the application, because the SDK takes no texts of durations. For a text that
-// it cannot read, it returns a negative time, which the SDK refuses.
+// timeoutOf stands for the application, because the SDK takes no texts of durations. For a text
+// that it cannot read, it returns a negative time, which the SDK refuses.
 func timeoutOf(text string) time.Duration {
 	if text == "1 month" {
 		return 2_630_016 * time.Second
