@@ -76,6 +76,30 @@ fn a_refusal_after_a_violated_constraint_stands() {
 }
 
 #[test]
+fn nothing_commits_after_a_transaction_in_mysql_has_ended() {
+    let Some((bed, hf)) = beds::sqlx_mysql("isolation").zip(node()) else { return };
+    let outcome = play(&hf, async |saga| {
+        let pool = sqlx::mysql::MySqlPoolOptions::new().max_connections(1);
+        let pool = pool.connect(&bed.url).await.unwrap();
+        saga.transaction("add", &pool, async |cx, db| {
+            if cx.attempt() == 1 {
+                // A deadlock does the same.
+                sqlx::Executor::execute(&mut *db, "ROLLBACK").await?;
+            }
+            Ok(query(ADD).execute(db).await.map(drop)?)
+        })
+        .compensation(Compensation::None)
+        .retry(Retry { attempts: Some(2), first_ms: Some(10), ..ONCE });
+        saga.external("show", async move |_| {
+            Ok(query_scalar::<_, i64>("SELECT CAST(@@autocommit AS SIGNED)")
+                .fetch_one(&pool)
+                .await?)
+        });
+    });
+    assert_eq!((outcome.output::<i64>("show").unwrap(), bed.balance()), (1, 1));
+}
+
+#[test]
 fn a_level_in_mysql_lasts_for_one_step() {
     let Some((bed, hf)) = beds::sqlx_mysql("isolation").zip(node()) else { return };
     let outcome = play(&hf, async |saga| {

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use sqlx::{AssertSqlSafe, Connection as _, Executor, Row as _, query, raw_sql};
+use sqlx::{
+    AssertSqlSafe, Connection as _, Executor, Row as _, pool::PoolConnection, query, raw_sql,
+};
 
 use super::{
     Attempt, BarrierTable, Driver, Failure, PROBE_TABLE, RowKey, Running, Work, behind_barrier,
@@ -20,9 +22,40 @@ fn name_of(level: Isolation) -> &'static str {
     }
 }
 
+/// A deadlock in MySQL ends the transaction. If the function catches it, its later statements must
+/// not commit by themselves, because the retry would repeat them.
+#[cfg(feature = "barrier-sqlx-mysql")]
+const MYSQL_GUARD: Guard = Guard {
+    set: "SET @handfast_autocommit = @@autocommit, autocommit = 0; ",
+    reset: "ROLLBACK; SET autocommit = @handfast_autocommit",
+};
+
+/// A setting of the connection that lasts for one attempt.
+#[derive(Clone, Copy)]
+#[allow(dead_code, reason = "only MySQL has one")]
+struct Guard {
+    /// It is sent in front of the statement that begins the transaction.
+    set: &'static str,
+    reset: &'static str,
+}
+
+/// A connection that must not return to its pool while it has a [`Guard`].
+struct Borrowed<DB: sqlx::Database> {
+    connection: PoolConnection<DB>,
+    is_guarded: bool,
+}
+
+impl<DB: sqlx::Database> Drop for Borrowed<DB> {
+    fn drop(&mut self) {
+        if self.is_guarded {
+            self.connection.close_on_drop();
+        }
+    }
+}
+
 /// A macro, because the compiler knows only for a concrete driver that its futures can be sent.
 macro_rules! driver {
-    ($database:ty, $create_table:expr, $begin:expr, $begin_at:expr, $sql:expr) => {
+    ($database:ty, $create_table:expr, $begin:expr, $begin_at:expr, $guard:expr, $sql:expr) => {
         impl BarrierTable for sqlx::Pool<$database> {
             fn pool_id(&self) -> usize {
                 std::ptr::from_ref(self.options()).addr()
@@ -80,14 +113,26 @@ macro_rules! driver {
                 work: Box<dyn Work<Self::Connection>>,
             ) -> Running<'static> {
                 Box::pin(async move {
-                    let mut connection = self.acquire().await?;
-                    let begin = attempt.functions().isolation.map_or($begin.into(), $begin_at);
-                    let begin = connection.begin_with(AssertSqlSafe::<String>(begin));
-                    // A dropped `begin` could return the connection to its pool in a transaction.
-                    let mut tx = attempt.cancel.defer_during(begin).await?;
-                    let settled = behind_barrier(&mut tx, &attempt, work).await?;
-                    attempt.cancel.defer_during(tx.commit()).await?;
-                    result_of(settled)
+                    let guard: Option<Guard> = $guard;
+                    let connection = self.acquire().await?;
+                    let mut borrowed = Borrowed { connection, is_guarded: guard.is_some() };
+                    let mut begin: String =
+                        attempt.functions().isolation.map_or($begin.into(), $begin_at);
+                    begin.insert_str(0, guard.map_or("", |guard| guard.set));
+                    let transaction = async {
+                        let begin = borrowed.connection.begin_with(AssertSqlSafe(begin));
+                        // A dropped `begin` could leave the pooled connection in a transaction.
+                        let mut tx = attempt.cancel.defer_during(begin).await?;
+                        let settled = behind_barrier(&mut tx, &attempt, work).await?;
+                        attempt.cancel.defer_during(tx.commit()).await?;
+                        result_of(settled)
+                    };
+                    let result = transaction.await;
+                    if let Some(Guard { reset, .. }) = guard {
+                        let reset = Executor::execute(&mut *borrowed.connection, raw_sql(reset));
+                        borrowed.is_guarded = attempt.cancel.defer_during(reset).await.is_err();
+                    }
+                    result
                 })
             }
         }
@@ -100,6 +145,7 @@ driver!(
     super::CREATE_IN_POSTGRES,
     "BEGIN",
     |level: Isolation| format!("BEGIN ISOLATION LEVEL {}", name_of(level)),
+    None,
     sql::POSTGRES
 );
 #[cfg(feature = "barrier-sqlx-mysql")]
@@ -108,6 +154,7 @@ driver!(
     crate::barrier::schema(crate::barrier::Dialect::Mysql),
     "BEGIN",
     |level: Isolation| format!("SET TRANSACTION ISOLATION LEVEL {}; BEGIN", name_of(level)),
+    Some(MYSQL_GUARD),
     sql::MYSQL
 );
 #[cfg(feature = "barrier-sqlx-sqlite")]
@@ -116,5 +163,6 @@ driver!(
     crate::barrier::schema(crate::barrier::Dialect::Sqlite),
     "BEGIN IMMEDIATE",
     |_: Isolation| "BEGIN IMMEDIATE".into(),
+    None,
     sql::SQLITE
 );
