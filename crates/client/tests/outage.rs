@@ -48,13 +48,13 @@ async fn assert_retries<T>(call: impl Future<Output = T>) {
 }
 
 #[tokio::test]
-async fn a_worker_starts_without_the_node_only_with_the_option() {
+async fn a_worker_starts_without_the_node_unless_the_option_is_off() {
     let address = free_address();
-    let hf = builder(&address).timeout(Duration::ZERO).build().unwrap();
+    let hf = builder(&address).start_without_node(false).timeout(Duration::ZERO).build().unwrap();
     let started = hf.worker().saga(&booking()).start().await;
     assert!(matches!(started, Err(WorkerError::Client(Error::Unreachable { .. }))));
 
-    let hf = builder(&address).start_without_node(true).build().unwrap();
+    let hf = builder(&address).build().unwrap();
     let worker = hf.worker().saga(&booking()).start().await.unwrap();
     assert!(worker.is_healthy() && !worker.is_ready());
     timeout(PATIENCE, worker.stop()).await.unwrap().unwrap();
@@ -66,7 +66,7 @@ async fn a_worker_starts_without_the_node_only_with_the_option() {
 #[tokio::test]
 async fn a_worker_stores_its_saga_and_polls_once_the_node_is_back() {
     let address = free_address();
-    let hf = builder(&address).start_without_node(true).fail_fast(true).build().unwrap();
+    let hf = builder(&address).fail_fast(true).build().unwrap();
     let saga = booking().queue_concurrency(5);
     let worker = hf.worker().saga(&saga).start().await.unwrap();
 
@@ -82,7 +82,7 @@ async fn a_worker_stores_its_saga_and_polls_once_the_node_is_back() {
 #[tokio::test]
 async fn a_definition_that_is_refused_later_ends_the_worker() {
     let address = free_address();
-    let hf = builder(&address).start_without_node(true).build().unwrap();
+    let hf = builder(&address).build().unwrap();
     let worker = hf.worker().saga(&booking()).start().await.unwrap();
 
     let refusal = answer(400, problem(400, "bad_saga"));

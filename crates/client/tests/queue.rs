@@ -24,6 +24,7 @@ pub fn booking() -> Saga<Value> {
 #[test]
 fn a_queue_is_the_only_change_of_the_definition_and_is_never_dropped() {
     let mut expected = json!(booking().definition().unwrap());
+    expected["edition"] = 2027.into();
     assert_eq!(json!(booking().full_definition().unwrap()), expected);
 
     let queued = booking().queue_key("{{input.tenant}}").queue_concurrency(5);

@@ -41,7 +41,11 @@ async fn outputs_arrive_as_arguments_and_anyhow_can_fail_and_refuse() {
         .transaction("quote", &pool, quote)
         .try_undo(async move |_, _, price| anyhow::Ok(undos.send(("quote", price))?))
         .output();
-    let gift = saga.external("gift", async |_| Ok(1_u8)).only_if("has(input.gift)").output();
+    let gift = saga
+        .external("gift", async |_| Ok(1_u8))
+        .compensation(Compensation::Easy)
+        .only_if("has(input.gift)")
+        .output();
     saga.needs((price, gift.optional()))
         .errors::<anyhow::Error>()
         .external("charge", charge)

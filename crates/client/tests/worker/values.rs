@@ -49,7 +49,10 @@ async fn a_generated_default_is_refused_and_the_order_of_a_set_is_none() {
 async fn an_item_that_does_not_fit_pauses_the_run() {
     let Some(hf) = node() else { return };
     let mut saga = Saga::<Value>::new(&name(), 1);
-    saga.external("ship", async |cx| cx.item::<u8>()).retry(ONCE).for_each("input.lines");
+    saga.external("ship", async |cx| cx.item::<u8>())
+        .compensation(Compensation::Easy)
+        .retry(ONCE)
+        .for_each("input.lines");
     let worker = hf.worker().saga(&saga).start().await.unwrap();
     let outcome = saga.run(&hf, None, &json!({ "lines": ["one"] })).await.unwrap();
     worker.stop().await.unwrap();
