@@ -71,7 +71,7 @@ def service(any_service):
 
 @pytest.fixture(scope="session")
 def node(tmp_path_factory, ledger, shop, any_service):
-    resources = {"ledger": ledger.node_url, "shop": shop.node_url, "workers": "worker:"}
+    resources = {"ledger": ledger.node_url, "shop": shop.node_url}
     resources["service"] = f"service+{any_service.url}"
     node = Node(tmp_path_factory.mktemp("node"), resources)
     yield node
@@ -113,7 +113,7 @@ def program(language, node):
     program.kill()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def any_watched(language, node):
     relay = Relay()
     relay.target = node.url

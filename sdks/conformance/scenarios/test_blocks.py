@@ -93,6 +93,8 @@ def assert_only_the_outside_start_charges(node, service, inside, outside):
     node.waits_at(outside["gid"], "paid")
     assert node.show(inside["gid"]).get("code") == "no_such_transaction"
     assert [len(service.of(start["gid"])) for start in (inside, outside)] == [0, 1]
+    node.command(outside["gid"], "signal", name="payment")
+    assert node.ended(outside["gid"])["state"] == "committed"
 
 
 def test_a_refused_delivery_aborts_although_its_error_is_caught(run, left):

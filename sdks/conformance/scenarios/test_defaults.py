@@ -8,11 +8,21 @@ import pytest
 from harness import eventually
 from harness.application import ABORT, ABORTS, HOUR_MS, ONCE, ORDER, PAID, QUICK, external, step
 from harness.hosts import Route, Worker
+from harness.node import Node
 
 WORKER = pytest.param(Worker, marks=pytest.mark.part("workers"))
 ROUTE = pytest.param(Route, marks=pytest.mark.part("code_sagas"))
 IN_A_WORKER = pytest.mark.parametrize("host", [WORKER], indirect=True)
 THRICE = QUICK | {"retry": {"attempts": 3, "first_ms": 10}}
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory, any_service):
+    """A node of its own, because skipped days would end the open runs of other scenarios."""
+    resources = {"workers": "worker:", "service": f"service+{any_service.url}"}
+    node = Node(tmp_path_factory.mktemp("node"), resources)
+    yield node
+    node.kill()
 
 
 @pytest.fixture(params=[WORKER, ROUTE])

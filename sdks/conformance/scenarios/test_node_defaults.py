@@ -38,6 +38,15 @@ def paths(service, gid):
     return [request.path for request in service.of(gid)]
 
 
+@pytest.fixture(scope="module")
+def node(tmp_path_factory, ledger, any_service):
+    """A node of its own, because skipped days would end the open runs of other scenarios."""
+    resources = {"ledger": ledger.node_url, "service": f"service+{any_service.url}"}
+    node = Node(tmp_path_factory.mktemp("node"), resources)
+    yield node
+    node.kill()
+
+
 @pytest.fixture
 def launch(node, service, name):
     """Stores a saga, and starts a run whose gid is its name."""
