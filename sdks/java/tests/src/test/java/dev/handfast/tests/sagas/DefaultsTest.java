@@ -183,12 +183,15 @@ class DefaultsTest extends WorkerTestBase {
     plain.add(Branch.waiting("check").require("size(input.items) > 0"));
     node.worker(plain);
     assertThrows(AbortedException.class, () -> plain.run(hf, name, JOB));
-    awaitTrue(() -> !seen.isEmpty() || view().contains("no JSON"));
+    awaitTrue(() -> !seen.isEmpty() || firstBranch().text("state").equals("stuck"));
     assertEquals(List.of(), seen);
+    String shown = firstBranch().map().toString();
+    assertTrue(shown.contains("JSON"), shown);
   }
 
-  private String view() {
-    return Internals.get().send(hf, "GET", "/v1/transactions/" + name, null).map().toString();
+  private JsonObject firstBranch() {
+    JsonObject run = Internals.get().send(hf, "GET", "/v1/transactions/" + name, null);
+    return run.objects("branches").getFirst();
   }
 
   @Test

@@ -69,7 +69,7 @@ class WorkerLifetimeTest extends WorkerTestBase {
   void outputsOfAListThatWereNotKeptAreNoEmptyList() {
     var step =
         saga.external("a", String.class, call -> "x".repeat(60_000))
-            .with(it -> it.forEach("input.items"));
+            .with(it -> easy(it).forEach("input.items"));
     node.worker(saga);
     Run run = saga.submit(hf, name, new Job(Collections.nCopies(20, 0)));
     assertThrows(IllegalStateException.class, () -> run.outputs(step));
