@@ -35,6 +35,10 @@ pub fn list(page: &GroupPage) -> String {
 pub fn group(group: &ConsumerGroup) -> String {
     let (now, lag) = (now_ms(), group.lag.saturating_sub(group.broker_lag.unwrap_or(0)));
     let mut text = format!("{}: {}\n\n", clean(&group.name), clean(&events(&group.settings)));
+    // A subscription that cannot begin has no group yet, and so no position.
+    if let (0, Some(trouble)) = (group.created_at_ms, &group.trouble) {
+        return format!("{text}  the subscription has not begun: {}\n", clean(trouble));
+    }
     let _ = writeln!(text, "  created {}", ago(group.created_at_ms, now));
     let _ = match lag {
         0 => writeln!(text, "  position {}, at the end of the store", group.position),
