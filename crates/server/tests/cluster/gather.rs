@@ -169,6 +169,45 @@ async fn events_run_and_signal_sagas_at_all_shares_and_the_test_clock_ends_their
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_subscriptions_key_waits_behind_a_run_that_is_paused_at_another_node() {
+    let Some(store) = Store::new() else { return };
+    let service = Service::start(|_| (500, json!("broken"))).await;
+    let flags = [
+        ("resources.svc.url", &*service.url),
+        ("subscriptions.orders.resource", "events"),
+        ("subscriptions.orders.run", "order"),
+        ("subscriptions.orders.gid", "{{data.gid}}"),
+    ];
+    let ((owner, other, _line), gids) = (pair(&store, &flags).await, gids(3));
+    let [second, first, apart] = &gids[..] else { unreachable!() };
+    let mut book = step("book");
+    book["retry"] = json!({ "attempts": 1 });
+    let saga = json!({ "name": "order", "version": 1, "branches": [book] });
+    assert!(owner.send(Method::PUT, "/v1/sagas/order", &[], saga).await.status < 300);
+    let place = async |stream: &str, gid: &str| {
+        let event = json!({ "stream": stream, "type": "Placed", "data": { "gid": gid } });
+        assert_eq!(other.post("/v1/events:append", json!({ "events": [event] })).await.status, 200);
+    };
+    let commits = async |gid: &str| {
+        other.shows(&format!("{PATH}/{gid}"), |it| it.body["state"] == "committed").await;
+    };
+    let paused = format!("{first}, which is paused");
+    place("a", first).await;
+    place("a", second).await;
+    other.shows("/v1/groups/orders", |it| it.body["failing"].to_string().contains(&paused)).await;
+    service.answer(well);
+    place("b", apart).await;
+    commits(apart).await;
+    assert_eq!(other.get(&format!("{PATH}/{second}")).await.status, 404);
+
+    assert!(other.post(&format!("{PATH}/{first}:retry"), json!({})).await.status < 300);
+    commits(second).await;
+    let called = Vec::from_iter(service.heard().into_iter().map(|heard| heard.gid));
+    assert_eq!(called, [first, apart, first, second].map(String::as_str));
+    tokio::join!(owner.stop(), other.stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_timer_fires_before_the_test_clock_has_moved_at_all_shares() {
     const DAY_MS: u64 = 86_400_000;
     let Some(store) = Store::new() else { return };

@@ -9,7 +9,8 @@ async fn place_order(world: &World, more: &[Json]) {
     let rules = json!({ "done": ["body.ok == true"], "retry": ["body.ok == 'later'"] });
     let pay = step("pay", json!({ "do": { "call": "POST /pay", "responses": rules } }));
     let branches = [&[pay], more].concat();
-    let saga = json!({ "name": "order", "version": 1, "branches": branches });
+    let saga = json!({ "name": "order", "version": 1, "branches": branches,
+        "defaults": { "on_exhausted": "abort" } });
     put(world, "/v1/sagas/order", &saga).await;
     let event = json!({ "stream": "a", "type": "Placed", "data": { "o": "o" },
         "metadata": { "correlationid": "o" } });

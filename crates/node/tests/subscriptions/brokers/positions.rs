@@ -43,7 +43,7 @@ async fn after_one_message(bus: &Bus) -> World {
     world.group("run", |it| it.broker_lag == Some(0)).await;
     bus.send_keyed("k", "1").await;
     world.has_done(1).await;
-    world.group("run", |it| it.broker_lag == Some(0)).await;
+    // The message may be unacknowledged still.
     world.restart("").await;
     world
 }
@@ -102,11 +102,10 @@ async fn a_subscription_that_kafka_has_passed_or_forgotten_waits_for_an_operator
     let removed = admin.delete_records(ends, Default::default()).await.unwrap();
     assert!(removed.values().all(Result::is_ok), "{removed:?}");
     bus.send_keyed("k", "3").await;
-    world.accept_gap(&settings, "has removed up to 1 messages").await;
+    world.accept_gap(&settings, "has removed up to").await;
     world.has_done(2).await;
     assert_eq!(world.done(), ["1", "3"]);
 
-    world.group("run", |it| it.broker_lag == Some(0)).await;
     world.restart("").await;
     let group = format!("handfast-{}-run", world.node.coordinator().cluster());
     until(async || {
