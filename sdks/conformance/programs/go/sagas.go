@@ -101,9 +101,6 @@ func (c *command) declare(saga codeSaga) *handfast.Saga[order] {
 // timeoutOf stands for the application, because the SDK takes no texts of durations. For a text
 // that it cannot read, it returns a negative time, which the SDK refuses.
 func timeoutOf(text string) time.Duration {
-	if text == "1 month" {
-		return 2_630_016 * time.Second
-	}
 	timeout, err := time.ParseDuration(cmp.Or(text, "0"))
 	if err != nil {
 		return -1
