@@ -47,7 +47,11 @@ class Worker(Route):
     is_working: bool = False
 
     def saga(self, *branches: Json, version: int = 1) -> Json:
-        return worker_saga(self.name, list(branches), version)
+        saga = worker_saga(self.name, list(branches), version)
+        # With a schema in place of its type, TypeScript has nothing that checks a value.
+        if "derived_schemas" in self.program.covers:
+            del saga["input"]
+        return saga
 
     def register(self, *sagas: Json, **fields: Any) -> Any:
         fields |= {"database": self.database.url, "hook": self.functions.relay.url}

@@ -53,6 +53,7 @@ def launch(language: str, urls: str, token: str) -> subprocess.Popen[bytes] | Co
 
 class Program:
     def __init__(self, language: str, urls: str, token: str = TOKEN) -> None:
+        self.covers: list[str] = LANGUAGES[language]["covers"]
         self.process = launch(language, urls, token)
         self.lines: queue.Queue[bytes | None] = queue.Queue()
         self.listener = threading.Thread(target=self.listen, daemon=True)

@@ -87,7 +87,7 @@ def test_the_option_edition_changes_nothing_and_has_one_value(host):
     saga = host.saga(external("charge"))
     assert host.definition(saga | {"edition": 2027}) == host.definition(saga)
     said = host.run("code_definition", saga | {"edition": 2026})
-    assert said.get("error") == "other" and "2027" in said["message"], said
+    assert said.get("error") == "other" and "2026" in said["message"], said
 
 
 def test_a_bug_pauses_its_run_and_refunds_nothing(host, node, functions, name):
