@@ -33,7 +33,7 @@ type (
 		ID     string `json:"id,omitempty"`
 		Day    string `json:"day,omitempty"`
 		Room   string `json:"room,omitempty"`
-		Nights []int  `json:"nights,omitempty"`
+		Nights []int  `json:"nights"`
 	}
 	masked string
 )
@@ -98,10 +98,6 @@ func randomParcel(dice *random.Rand, depth int) (given, arriving parcel) {
 		given.Label = []byte{0xff, byte(price)}
 		arriving.Label = given.Label
 	}
-	if depth == 0 {
-		// ForEach names it.
-		arriving.Notes = []string{}
-	}
 	if depth < 2 && dice.IntN(2) == 0 {
 		inner, arrivingInner := randomParcel(dice, depth+1)
 		given.Inner, arriving.Inner = &inner, &arrivingInner
@@ -110,7 +106,7 @@ func randomParcel(dice *random.Rand, depth int) (given, arriving parcel) {
 }
 
 func TestRandomValuesArriveUnchanged(t *testing.T) {
-	saga, name, seen := echo[parcel](t, "notes")
+	saga, name, seen := echo[parcel](t, "Tags")
 	dice := random.New(random.NewPCG(7, 2))
 	for round := range 12 {
 		given, expected := randomParcel(dice, 0)
