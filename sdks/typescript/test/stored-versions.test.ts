@@ -68,6 +68,19 @@ test("an undo that is stored without its output fails if it reads that", async (
   assert.deepEqual(outputs, []);
 });
 
+test("an undo that is stored with its output gets null after a refusal", async () => {
+  const outputs: unknown[] = [];
+  const declared = saga("read", { version: 1 }).external("charge", {
+    do: refuse,
+    undo: ({ output }) => outputs.push(output),
+  });
+  const body = { ...declared.definition(), edition: undefined };
+  await node.client.transport.request("PUT", "/v1/sagas/read", { body });
+  await node.worker(declared);
+  const run = await node.settle(await gidOf(node.client.startSaga(declared, { input: {} })));
+  assert.deepEqual([run.state, outputs], ["aborted", [null]]);
+});
+
 test("a null test still takes a step without a result for one that has run", async (t) => {
   collectWarnings(t, "HANDFAST_UNDEFINED_OUTPUT");
   const declare = (version: number) =>

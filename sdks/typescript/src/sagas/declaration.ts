@@ -57,6 +57,8 @@ export class Declaration {
   readonly functions = new Map<string, Served>();
   /** The schemas of the outputs of waits and ordinary branches. */
   readonly outputs = new Map<string, { schema: Schema; isList: boolean }>();
+  /** The steps whose undo has no `output` in the stored version. Start-up finds them. */
+  readonly undosWithoutOutput = new Set<string>();
   /** Set once it is served: a later branch would be missing from the stored definition. */
   isSealed = false;
   readonly settings: DefinitionSettings;

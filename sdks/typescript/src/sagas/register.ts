@@ -230,6 +230,7 @@ function withStoredUndos(
     const theirs = stored.branches.find(({ name }) => name === branch.name);
     const isExtra = partAt(branch, output) !== undefined && partAt(theirs, output) === undefined;
     if (!isExtra || !saga.functions.has(branch.name)) return branch;
+    saga.undosWithoutOutput.add(branch.name);
     return withPart(branch, output, undefined) as wire.Branch;
   });
   return { ...own, branches };

@@ -89,7 +89,9 @@ async function runFunction(
   }
   const mayHaveEffect = served.kind === "external" && verb === "do";
   const onBegin = () => (state.mayHaveEffect = mayHaveEffect);
-  const output = verb === "undo" && body.output === undefined ? NOT_SENT : (body.output ?? null);
+  // The body also lacks `output` if the step has never returned, so the body alone cannot tell.
+  const isNotSent = verb === "undo" && saga.undosWithoutOutput.has(step.name);
+  const output = isNotSent ? NOT_SENT : (body.output ?? null);
   const { result, answer, hasRun } = await invokeOutside(step, verb, output, onBegin);
   // An earlier attempt may have had other types, and so its effect.
   const needsUndo = result === "refused" && mayHaveEffect && (hasRun || call.attempt > 1);

@@ -159,13 +159,13 @@ for (const place of ["a worker", "a route"]) {
           throw new RetryLater(1e30);
         },
         undo() {
-          if (calls.push("undo") === 3) throw new RetryLater(1000);
+          if (calls.push("undo") === 2) throw new RetryLater(1000);
         },
       });
       await begin();
       const { state, reason } = await node.settle("a");
       assert.deepEqual([state, reason?.code], ["aborted", "step_timeout"]);
-      assert.deepEqual(calls, ["do", "do", "undo", "undo"]);
+      assert.deepEqual(calls, ["do", "undo", "undo"]);
     });
   });
 }
