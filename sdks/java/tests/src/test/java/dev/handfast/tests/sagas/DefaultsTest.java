@@ -187,7 +187,7 @@ class DefaultsTest extends WorkerTestBase {
     awaitTrue(() -> !seen.isEmpty() || firstBranch().text("state").equals("stuck"));
     assertEquals(List.of(), seen);
     String shown = firstBranch().map().toString();
-    assertTrue(shown.contains("JSON"), shown);
+    assertTrue(shown.contains("output"), shown);
   }
 
   private JsonObject firstBranch() {
