@@ -7,7 +7,9 @@ use super::{AMPLE, Duration, Service, World, answering, mail, step, until, world
 /// Stores the saga `order`, and appends the event that leads to its run.
 async fn place_order(world: &World, more: &[Json]) {
     let rules = json!({ "done": ["body.ok == true"], "retry": ["body.ok == 'later'"] });
-    let pay = step("pay", json!({ "do": { "call": "POST /pay", "responses": rules } }));
+    let undo = json!({ "call": "DELETE /pay", "responses": { "done": [200, 201, 204] } });
+    let pay = json!({ "do": { "call": "POST /pay", "responses": rules }, "undo": undo });
+    let pay = step("pay", pay);
     let branches = [&[pay], more].concat();
     let saga = json!({ "name": "order", "version": 1, "branches": branches,
         "defaults": { "on_exhausted": "abort" } });

@@ -1,8 +1,8 @@
 //! Stops a subscription that cannot go on at its broker where it was, until an operator accepts it.
 //!
 //! The gap is held like a message, and parked at once. So it outlasts a restart, `handfast group
-//! skip` accepts it, and the group remembers who did that and why. If the operator sets the position
-//! at the broker instead, the node skips the gap itself.
+//! skip` accepts it, and the group remembers who did that and why. If the operator sets the
+//! position at the broker instead, the node skips the gap itself.
 
 use std::time::Duration;
 

@@ -81,7 +81,7 @@ pub(super) struct Waits {
 }
 
 impl Waits {
-    /// Ends the wait of a key that the worker has again. Returns the run that this event waited for.
+    /// Ends the wait of a key that the worker has again. Returns the run for which it waited.
     pub fn end(&self, key: &str, position: u64) -> Option<OpenRun> {
         let wait = self.by_key.lock().remove(key)?;
         (wait.position == position).then_some(wait.run)
