@@ -163,12 +163,15 @@ def test_four_attempts_an_hour_apart_are_all_made(launch, node, service, name):
 def test_a_restart_keeps_the_time_at_which_its_run_was_due(launch, node, service, name):
     launch(call("bill"), delay_ms=30 * DAY_MS)
     due_ms = node.show(name)["queued"]["delayed_until_ms"]
+    node.advance(10 * DAY_MS)
     node.command(name, "abort")
     node.ended(name)
     node.command(name, "restart")
     second = f"{name}:try2"
-    assert node.show(second).get("queued", {}).get("delayed_until_ms") == due_ms
-    node.advance(29 * DAY_MS)
+    # The try is delayed by the rest of the time, so it is later by as long as the restart takes.
+    late_ms = node.show(second)["queued"]["delayed_until_ms"] - due_ms
+    assert 0 <= late_ms < PATIENCE * 1000
+    node.advance(19 * DAY_MS)
     assert paths(service, second) == []
     node.advance(DAY_MS)
     assert (node.ended(second)["state"], paths(service, second)) == ("committed", ["/bill"])
