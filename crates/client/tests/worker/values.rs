@@ -70,7 +70,8 @@ async fn the_undo_is_stuck<O: Data + Clone>(hf: &Handfast, output: O) {
     // It waits for the undo.
     worker.stop().await.unwrap();
     let run = hf.view(&abort.transaction.gid).await.unwrap();
-    assert!(seen.is_empty() && run.stuck && json!(run).to_string().contains("no JSON"), "{run:?}");
+    let cause = json!(run)["branches"][0]["not_called"].to_string();
+    assert!(seen.is_empty() && run.stuck && cause.contains("was not kept"), "{run:?}");
 }
 
 #[tokio::test]
