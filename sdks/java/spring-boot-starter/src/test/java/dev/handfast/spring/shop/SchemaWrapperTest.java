@@ -78,6 +78,12 @@ class SchemaWrapperTest extends ShopTestBase {
     context = LocalTransactionsTest.start(properties, own -> addBeans(own, shape));
   }
 
+  /** The wrapper's other variables change with each span. */
+  private void startWithSchemaAsKey(String shape) {
+    properties.put("handfast.tenant-variables", "search_path");
+    start(shape);
+  }
+
   private DataSource front(DataSource pool, String shape) {
     return switch (shape) {
       case "around lazy" -> new Wrapper(new LazyConnectionDataSourceProxy(pool));
@@ -168,7 +174,7 @@ class SchemaWrapperTest extends ShopTestBase {
   @ParameterizedTest
   @ValueSource(strings = {"plain", "around lazy", "around aware", "behind aware", "only bean"})
   void aKeyCannotChangeBeforeTheFirstStatement(String shape) throws Exception {
-    start(shape);
+    startWithSchemaAsKey(shape);
     Handfast client = context.getBean(Handfast.class);
     connections = 0;
     withLateKey(() -> {});
@@ -285,7 +291,7 @@ class SchemaWrapperTest extends ShopTestBase {
   @ParameterizedTest
   @ValueSource(strings = {"plain", "around lazy", "around aware"})
   void aMethodNeverReachesASecondSchema(String shape) throws Exception {
-    start(shape);
+    startWithSchemaAsKey(shape);
     write(() -> withTwoKeys(this::byJdbc));
     assertEquals(List.of("one", "one", "one"), heard);
     assertRefusesTheSecondKey(() -> write(() -> withTwoKeys(this::byJpa)));
@@ -294,7 +300,7 @@ class SchemaWrapperTest extends ShopTestBase {
   @ParameterizedTest
   @ValueSource(strings = {"plain", "around lazy", "around aware", "only bean"})
   void aBlockRefusesASecondTenant(String shape) {
-    start(shape);
+    startWithSchemaAsKey(shape);
     Handfast client = context.getBean(Handfast.class);
     assertRefusesTheSecondKey(
         () -> client.transaction(Request.create(), tx -> withTwoKeys(() -> write(this::byJdbc))));
