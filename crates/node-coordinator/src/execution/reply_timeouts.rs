@@ -55,9 +55,12 @@ impl RepliesReadTo {
 pub(super) struct ReplyTimeouts {
     /// A share asks the owner, which reads the replies.
     members: Option<Members>,
-    by_resource: Mutex<BTreeMap<String, BTreeMap<(Arc<str>, Index), Held>>>,
+    by_resource: Mutex<BTreeMap<String, HeldByStep>>,
     added: Notify,
 }
+
+/// By gid and branch.
+type HeldByStep = BTreeMap<(Arc<str>, Index), Held>;
 
 struct Held {
     timer: Timer,
