@@ -211,7 +211,7 @@ class IdempotencyTest extends ShopTestBase {
     assertEquals(202, send(poll).statusCode());
     keyed.result.complete("done");
     assertEquals(List.of("done", "done"), List.of(first.join().body(), send(poll).body()));
-    assertRefused(404, "no_such_key", send(poll.header("Cookie", "another=caller")));
+    assertRefused(404, "no_such_key", send(poll.header("Authorization", "another caller")));
   }
 
   @Test

@@ -2,6 +2,7 @@ package dev.handfast.spring.shop;
 
 import dev.handfast.Handfast;
 import dev.handfast.NewEvent;
+import dev.handfast.OnExhausted;
 import dev.handfast.Retry;
 import dev.handfast.event.ConsumerGroup;
 import dev.handfast.event.EventFilter;
@@ -93,7 +94,8 @@ class ShopApplication {
 
   @Bean
   Saga<Payment> payment(DataSource ledger, Routes routes) {
-    Saga<Payment> saga = Saga.of("payment", 1, "shop", Payment.class);
+    Saga<Payment> saga =
+        Saga.of("payment", 1, "shop", Payment.class).onExhausted(OnExhausted.ABORT);
     saga.external(
             "charge",
             Void.class,
