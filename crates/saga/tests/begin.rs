@@ -19,7 +19,8 @@ fn a_run_is_all_of_the_definition_but_its_hints() {
     let begin = handfast_saga::begin(&saga, &schema, Some("g".into()), None).unwrap();
     assert_eq!(
         serde_json::to_value(&begin).unwrap(),
-        json!({ "gid": "g", "timeout_ms": 5000, "deadline_ms": 60000, "input": {}, "branches": [
+        json!({ "gid": "g", "timeout_ms": 5000, "deadline_ms": 86_400_000, "input": {},
+        "branches": [
             { "name": "a", "resource": "r", "kind": "step", "do": { "call": "GET /" },
               "retry": { "attempts": 2 } },
         ] })

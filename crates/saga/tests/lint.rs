@@ -25,7 +25,7 @@ fn step(name: &str, rest: &str) -> String {
 }
 
 const P: &str = "{name: p, resource: r, sql: []}";
-const BARE: &str = "{name: bare, resource: r, kind: step, do: POST /}";
+const BARE: &str = "{name: bare, resource: r, kind: step, do: POST /, compensation: none}";
 
 #[test]
 fn a_step_without_undo_comes_last() {
@@ -130,8 +130,8 @@ fn deliveries_depend_on_something() {
 
 #[test]
 fn times_are_said() {
-    let saga =
-        |branch: &str| parse(&format!("name: s\nversion: 1\nbranches:\n  - {branch}\n")).unwrap();
+    let head = "name: s\nversion: 1\ndefaults: {on_exhausted: abort}";
+    let saga = |branch: &str| parse(&format!("{head}\nbranches:\n  - {branch}\n")).unwrap();
     let code = |saga: &SagaDefinition| lint(saga)[0].code.clone();
     // A step in progress is given up in time: what waits without end is a stuck one.
     assert!(lint(&saga(&step("a", "")))[0].message.contains("a stuck step"));
@@ -143,7 +143,7 @@ fn times_are_said() {
 fn what_is_used_of_the_input_is_promised_by_its_schema() {
     let with = |schema: &str| {
         let text = format!(
-            "name: s\nversion: 1\ndeadline_ms: 1\n{schema}branches:\n  - {{name: a, resource: r, \
+            "name: s\nversion: 1\ndeadline: 1d\n{schema}branches:\n  - {{name: a, resource: r, \
              kind: step, do: 'POST /{{{{input.x}}}}/{{{{input.x}}}}', undo: DELETE /}}\n"
         );
         let findings = lint(&parse(&text).unwrap());
@@ -180,4 +180,23 @@ fn braces_without_quotes_are_hinted_at() {
         let why = read(call).unwrap_err().to_string();
         assert!(!why.contains("quotes"), "{call}: {why}");
     }
+}
+
+#[test]
+fn what_would_give_a_wrong_result_is_an_error() {
+    let bare = |rest: &str| format!("{{name: b, resource: r, kind: step, do: POST /{rest}}}");
+    let point = bare(", no_return: true");
+    let start = "{name: a, resource: sagas, kind: deliver, do: {call: START /s, body: {gid: g}}}";
+    let event = "{name: a, resource: events, events: [{stream: s, type: T, id: e}]}";
+    for (branches, code) in [
+        (vec![&*bare(""), &step("a", "")], "no_undo"),
+        (vec![&*bare(", for_each: input.lines")], "no_undo"),
+        (vec![&*point, &step("a", "")], "undo_after_no_return"),
+        (vec![start], "constant_gid"),
+        (vec![event], "constant_event_id"),
+    ] {
+        assert_eq!(codes(&lint(&saga(&branches)), FindingLevel::Error)[0].0, code, "{branches:?}");
+    }
+    let read = "{name: b, resource: r, kind: step, do: GET /}";
+    finds(&[read, &step("a", "")], &[("no_undo", "b")]);
 }

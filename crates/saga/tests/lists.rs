@@ -53,7 +53,8 @@ fn fields_that_cannot_work_together_are_errors() {
 #[test]
 fn a_refusal_that_nothing_handles_and_items_without_undo_are_warned_of() {
     let card = step("card", "on_refusal: continue");
-    let mails = format!("{{name: a, resource: r, kind: step, do: POST /a, {EACH}}}");
+    let mails =
+        format!("{{name: a, resource: r, kind: step, do: POST /a, compensation: none, {EACH}}}");
     for (branches, expected) in [
         (vec![card.clone()], vec![("refusal_unhandled", "card")]),
         (vec![card, step("b", "if: refused(card)")], vec![]),

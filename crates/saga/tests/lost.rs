@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use crate::{Random, codes, saga};
 
 fn step(name: &str, act: Value) -> String {
-    json!({"name": name, "resource": "db", "kind": "step", "do": act}).to_string()
+    json!({"name": name, "resource": "db", "kind": "step", "do": act, "compensation": "easy"})
+        .to_string()
 }
 
 fn read() -> String {

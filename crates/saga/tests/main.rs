@@ -36,7 +36,7 @@ fn example() -> SagaDefinition {
 /// A definition with these branches, in YAML's flow style.
 fn saga(branches: &[&str]) -> SagaDefinition {
     let mut text =
-        "name: s\nversion: 1\ntimeout_ms: 5000\ndeadline_ms: 60000\nbranches: [\n".to_owned();
+        "name: s\nversion: 1\ntimeout_ms: 5000\ndeadline_ms: 86400000\nbranches: [\n".to_owned();
     for branch in branches {
         text.push_str(&format!("  {branch},\n"));
     }

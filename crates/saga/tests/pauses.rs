@@ -31,7 +31,8 @@ fn a_step_overrides_the_default_and_is_stored_in_it() {
     assert_eq!(parse(&stored.to_string()), Ok(saga));
 
     let pausing = step("b", "on_exhausted: pause");
-    assert_eq!(pausing_steps(&definition("", &[&step("a", ""), &pausing]).into()), [1]);
+    let aborting = "defaults: { on_exhausted: abort }";
+    assert_eq!(pausing_steps(&definition(aborting, &[&step("a", ""), &pausing]).into()), [1]);
     assert_eq!(definition("", &[&step("a", "")]).defaults, None);
     assert!(parse::<Branch>(&pausing).unwrap_err().why.contains("only a saga's definition"));
 }
@@ -58,8 +59,8 @@ fn lint_warns_of_what_a_failing_call_holds_or_loses() {
         ("deadline: 1d", "on_exhausted: pause", ""),
         ("deadline: 10m", "on_exhausted: pause", "pause_with_short_deadline"),
         ("locks: [l]", "on_exhausted: pause, release_locks: at_end", "pause_holds_locks"),
-        ("locks: [l]\ndeadline: 1m", "", "locks_held_for_deliveries"),
-        ("locks: [l]\ndeadline: 1m", "release_locks: before_deliveries", ""),
+        ("locks: [l]\ndeadline: 1d", "", "locks_held_for_deliveries"),
+        ("locks: [l]\ndeadline: 1d", "release_locks: before_deliveries", ""),
     ] {
         let head = format!("{head}\ndefaults: {{ {defaults} }}");
         assert_eq!(findings(&head, &[&step("a", ""), MAIL]).join(" "), expected, "{head}");

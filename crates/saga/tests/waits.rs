@@ -29,7 +29,9 @@ fn warns(definition: &SagaDefinition, expected: &[(&str, &str)]) -> String {
 #[test]
 fn the_example_has_no_findings() {
     warns(&example(), &[]);
-    let said = warns(&SagaDefinition { deadline_ms: None, ..example() }, &[("no_deadline", "")]);
+    let defaults = parse("on_exhausted: abort").ok();
+    let endless = SagaDefinition { deadline_ms: None, defaults, ..example() };
+    let said = warns(&endless, &[("no_deadline", "")]);
     assert!(said.contains("`deadline: 3d31m`"), "{said}");
 }
 
@@ -49,10 +51,9 @@ fn nothing_should_be_held_during_a_wait() {
 
 #[test]
 fn waits_should_end_and_fit_into_the_deadline() {
-    let nap =
-        |name: &str, rest: &str| format!("{{name: {name}, kind: wait, delay_ms: 40000{rest}}}");
+    let nap = |name: &str, rest: &str| format!("{{name: {name}, kind: wait, delay: 13h{rest}}}");
     let said = warns(&saga(&[&nap("a", ""), &nap("b", "")]), &[("wait_beyond_deadline", "b")]);
-    assert!(said.contains("1 min 20 s") && said.contains("more than 1m20s,"), "{said}");
+    assert!(said.contains("1 d 2 h") && said.contains("more than 1d2h,"), "{said}");
     warns(&saga(&[&nap("a", ""), &nap("b", ", after: []")]), &[]);
     warns(&saga(&[&nap("a", ""), POINT, &nap("b", "")]), &[]);
     let endless = "{name: w, kind: wait, signal: go}";
@@ -62,11 +63,10 @@ fn waits_should_end_and_fit_into_the_deadline() {
 
 #[test]
 fn what_can_fail_belongs_before_the_point_of_no_return() {
-    let (undone, last) = (step("u", "undo: GET /"), step("l", ""));
+    let (undone, last) = (step("u", "undo: GET /"), step("l", "compensation: none"));
     warns(&saga(&[&undone, SIGNAL, POINT, &last, &step("m", "")]), &[]);
     warns(&saga(&[POINT, SIGNAL]), &[("abort_after_no_return", "w")]);
     warns(&saga(&[POINT, &step("r", "require: p.ok")]), &[("abort_after_no_return", "r")]);
-    warns(&saga(&[POINT, &undone]), &[("undo_after_no_return", "u")]);
     let said = warns(&saga(&[&last, POINT]), &[("no_undo", "l")]);
     assert!(said.ends_with("let it come after p, the point of no return"), "{said}");
     let said = warns(&saga(&[&last, SIGNAL]), &[("no_undo", "l")]);

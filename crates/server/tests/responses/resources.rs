@@ -40,7 +40,7 @@ async fn a_lower_time_limit_of_the_operator_is_named() {
     assert_eq!(shown["branches"][0]["warning"], Json::Null);
     let warning = shown["branches"][1]["warning"].as_str().unwrap();
     assert!(warning.contains("`resources.low.call_timeout_ms` ends each after 10 s"), "{warning}");
-    let findings = apply(&world, json!({ "deadline": "5m", "branches": branches })).await.body;
+    let findings = apply(&world, json!({ "deadline": "1d", "branches": branches })).await.body;
     let [finding] = &findings["findings"].as_array().unwrap()[..] else { panic!("{findings}") };
     assert_eq!((&finding["code"], &finding["branch"]), (&json!("call_cut_short"), &json!("low")));
 }

@@ -13,6 +13,14 @@ fn call(line: &str) -> Json {
     json!({ "call": line, "responses": done(json!(["body.ok == true"])) })
 }
 
+/// A step with these `done` rules, whose undo has its own, as that of a saga must.
+fn card_of_saga(rules: Option<Json>) -> Json {
+    let undo = json!({ "call": "DELETE /card", "responses": done(json!([200])) });
+    let mut card = step("card", json!({ "undo": undo }));
+    card.as_object_mut().unwrap().extend(rules.map(|rules| ("responses".into(), done(rules))));
+    card
+}
+
 fn seat(more: Json) -> Json {
     let mut seat = json!({ "name": "seat", "resource": "svc", "try": "POST /seat",
         "confirm": "PUT /seat", "cancel": "DELETE /seat",
@@ -146,23 +154,21 @@ async fn the_condition_of_a_do_judges_an_undo_that_reports_a_failure_at_every_le
     let (rules, setting) =
         (json!({ "responses": done(conditions.clone()) }), conditions.to_string());
     let of_resource = [("resources.svc.responses.done", &*setting)];
-    for (level, mut card, defaults, settings) in [
-        ("branch", step("card", rules.clone()), json!({}), &[][..]),
-        ("defaults", step("card", json!({})), rules.clone(), &[][..]),
-        ("resource", step("card", json!({})), json!({}), &of_resource[..]),
+    for (level, mut card, settings) in [
+        ("branch", step("card", rules), &[][..]),
+        ("resource", step("card", json!({})), &of_resource[..]),
     ] {
         let world = World::new(&[&[("resources.svc.url", &*service.url)][..], settings].concat());
         card["undo_retry"]["attempts"] = 2.into();
         let branches = [card, step("no", json!({}))];
-        apply(&world, json!({ "defaults": defaults, "branches": branches })).await;
         for case in ["refunded", "unpaid", "no-error", "other-shape"] {
             let gid = format!("{level}.{case}");
-            world.post("/v1/sagas/s:run", json!({ "gid": gid })).await;
+            run(&world, &gid, &branches).await;
             ends(&world, &gid, "aborted").await;
         }
         for case in ["flag", "state", "error"] {
             let gid = format!("{level}.{case}");
-            world.post("/v1/sagas/s:run", json!({ "gid": gid })).await;
+            run(&world, &gid, &branches).await;
             let stuck = until(&world, &gid, |it| it["branches"][0]["state"] == "stuck").await;
             assert!(
                 stuck["branches"][0]["cure"].to_string().contains("--undo-response"),
@@ -194,14 +200,14 @@ async fn a_condition_about_201_notices_an_undo_that_fails_with_200() {
 #[tokio::test]
 async fn a_default_counts_and_does_not_overrule_the_condition_of_a_step() {
     let service = Service::start(|_| (200, json!({ "ok": false }))).await;
-    let own = step("card", json!({ "responses": done(json!(["body.ok"])) }));
+    let own = card_of_saga(Some(json!(["body.ok"])));
     for (default, branch) in [
-        (json!("body.ok"), step("card", json!({}))),
+        (json!("body.ok"), card_of_saga(None)),
         (json!("2xx"), own.clone()),
         (json!("has(body.ok)"), own),
     ] {
         let world = world(&service);
-        let defaults = json!({ "responses": done(json!([default])) });
+        let defaults = json!({ "responses": done(json!([default])), "on_exhausted": "abort" });
         apply(&world, json!({ "defaults": defaults, "branches": [branch] })).await;
         let answer = world.post("/v1/sagas/s:run", json!({})).await;
         assert_eq!(answer.code(), "step_timeout", "{default}: {}", answer.body);
@@ -212,7 +218,7 @@ async fn a_default_counts_and_does_not_overrule_the_condition_of_a_step() {
 async fn a_run_that_an_earlier_release_began_with_all_default_rules_is_found_by_its_repeat() {
     let service = Service::start(|_| (200, json!({ "ok": true }))).await;
     let world = world(&service);
-    let card = |rules: Json| step("card", json!({ "responses": done(rules) }));
+    let card = |rules: Json| card_of_saga(Some(rules));
     let begun = json!({ "gid": "a", "input": {}, "branches": [card(json!(["body.ok", 202]))] });
     assert_eq!(world.post("/v1/transactions", begun).await.status, 200);
     let defaults = json!({ "responses": done(json!([202])) });

@@ -12,7 +12,7 @@ use crate::{
 const DEBIT: &str = "POST /handfast/sagas/order/1/debit";
 
 fn order() -> Json {
-    json!({ "name": "order", "version": 1, "branches": [
+    json!({ "name": "order", "version": 1, "defaults": { "on_exhausted": "abort" }, "branches": [
         { "name": "plain", "resource": "svc", "kind": "step", "do": "POST /plain",
             "undo": "DELETE /plain" },
         { "name": "debit", "resource": "svc", "kind": "step", "do": DEBIT, "undo": DEBIT,

@@ -96,7 +96,7 @@ async fn a_participant_of_the_caller_takes_part_and_is_closed() {
 async fn refused_values_do_not_hide_a_transaction_that_the_first_release_has_begun() {
     let (node, trace) = (open_with("own", &Arc::default()).await.unwrap(), Trace::default());
     let branches =
-        json!([{ "name": "w", "kind": "wait", "delay_ms": 1, "if": "input.a != input.b" }]);
+        json!([{ "name": "w", "kind": "wait", "delay_ms": 1, "if": "!(input.a in [input.b])" }]);
     let request = |gid: &str, b: &str| -> wire::BeginTransaction {
         let wanted = json!({ "gid": gid, "input": { "a": "1.10", "b": b }, "branches": branches });
         serde_json::from_value(wanted).unwrap()

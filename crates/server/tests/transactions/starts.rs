@@ -189,12 +189,14 @@ async fn a_chain_of_starts_ends_at_its_limit() {
 }
 
 #[tokio::test]
-async fn constant_gids_and_event_ids_are_warned_of() {
+async fn constant_gids_and_event_ids_are_refused() {
     let record = json!({ "name": "record", "resource": "events",
         "events": [{ "stream": "bookings", "type": "Booked", "id": "e-1" }] });
     let definition = json!({ "name": "first", "version": 1, "timeout_ms": 5000,
         "branches": [record, book("r")] });
-    let findings = apply(&World::new(&[]), definition).await["findings"].to_string();
+    let refused = crate::sagas::apply(&World::new(&[]), &definition).await;
+    assert_eq!(refused.code(), "bad_saga");
+    let findings = refused.body["detail"].to_string();
     assert!(findings.contains("constant_gid"), "{findings}");
     assert!(findings.contains("constant_event_id"), "{findings}");
 }

@@ -59,10 +59,7 @@ async fn a_bad_row_is_a_stuck_transaction_with_its_cause_and_can_be_mended() {
         (r#"{"deliver": "nowhere", "do": "POST /"}"#, "nowhere"),
         (r#"{"deliver": "shop", "do": {"sql": [["SELECT 1"]]}}"#, "outbox_token"),
         (r#"{"deliver": "sagas", "do": "OUTBOX /shop"}"#, "only starts sagas"),
-        (
-            r#"{"deliver": "hall", "do": {"call": "POST /", "body": 0.12345678901234567890123}}"#,
-            "0.1234",
-        ),
+        (r#"{"deliver": "hall", "do": {"call": "POST /", "body": {"a": 1, "a": 2}}}"#, "twice"),
         (&huge, "unknown field `nonsense`"),
     ];
     for (text, cause) in bad {

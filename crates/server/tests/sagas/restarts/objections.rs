@@ -14,7 +14,10 @@ async fn each_objection_leaves_its_run_out_and_warns_or_refuses_for_a_named_one(
     let call = |name: &str| json!({ "name": name, "resource": "svc", "do": "POST /mail" });
     let branches = json!([
         with(payment(), json!({ "if": "input.case in ['cancelled', 'signalled']" })),
-        only_in("step_without_undo", with(call("mail"), json!({ "kind": "step" }))),
+        only_in(
+            "step_without_undo",
+            with(call("mail"), json!({ "kind": "step", "compensation": "none" }))
+        ),
         charge(),
         only_in("announced", with(call("sorry"), json!({ "kind": "deliver", "when": "aborted" }))),
     ]);
