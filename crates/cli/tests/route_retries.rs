@@ -21,7 +21,7 @@ fn ten_attempts_outlast_a_gateway_that_is_down_for_ten_minutes() {
         response.body
     };
     let step = json!({ "name": "pay", "resource": "shop", "kind": "step", "do": "POST /f/s/1/pay",
-        "retry": { "attempts": 10, "within_ms": 900_000 } });
+        "retry": { "attempts": 10, "within_ms": 900_000 }, "on_exhausted": "abort" });
     send("PUT /v1/sagas/s", &json!({ "name": "s", "version": 1, "branches": [step] }).to_string());
     send("POST /v1/sagas/s:run", r#"{"gid": "g", "wait": "none"}"#);
     let advance = |by_ms: u64| {

@@ -12,7 +12,7 @@ use crate::{
 const GOOD: &str = "\
 name: trip
 version: 2
-deadline_ms: 9
+deadline: 1d
 branches:
   - { name: book, resource: r, kind: step, do: POST /b, undo: DELETE /b }
 ";
@@ -40,11 +40,11 @@ fn lint_exits_with_1_for_errors_and_with_strict_for_warnings() {
     let directory = tempfile::tempdir().unwrap();
     let good = file(&directory, "good.yaml", GOOD);
     let (code, out, err) = run(&["saga", "lint", &good, "--strict"]);
-    assert!(code == 0 && err.lines().all(|line| line.contains("no edition")), "{out}{err}");
-    let warned = file(&directory, "warned.yaml", &GOOD.replace("deadline_ms: 9\n", ""));
+    assert!(code == 0 && err.is_empty(), "{out}{err}");
+    let warned = file(&directory, "warned.yaml", &GOOD.replace("deadline: 1d\n", "deadline: 9s\n"));
     let (code, out, _) = run(&["saga", "lint", &warned]);
     assert_eq!(code, 0);
-    assert!(out.contains("0 errors, 1 warnings") && out.contains("[no_deadline]"), "{out}");
+    assert!(out.contains("0 errors, 1 warnings") && out.contains("_short_deadline]"), "{out}");
     assert!(out.contains("better: "), "{out}");
     assert_eq!(run(&["saga", "lint", &warned, "--strict"]).0, 1);
     let wrong = file(&directory, "wrong.yaml", &GOOD.replace("do: POST /b", "do: b"));

@@ -146,14 +146,3 @@ fn a_stored_version_is_applied_again_after_its_date_has_passed() {
     let (code, text) = world.saga(&["apply"], &sale.to_string());
     assert!(code == 2 && text.contains("[bad_time]"), "{text}");
 }
-
-#[test]
-fn lint_mentions_a_missing_edition_once_and_strict_still_passes() {
-    let file = tempfile::NamedTempFile::with_suffix(".yaml").unwrap();
-    for (edition, mentions) in [("", 1), ("edition: 2027\n", 0)] {
-        let branches = "deadline: 7d\nbranches: [{name: a, resource: r, kind: step, do: POST /}]";
-        std::fs::write(&file, format!("name: s\nversion: 1\n{edition}{branches}")).unwrap();
-        let (code, out, err) = run(&["saga", "lint", "--strict", file.path().to_str().unwrap()]);
-        assert_eq!((code, err.matches("no edition").count()), (0, mentions), "{out}{err}");
-    }
-}

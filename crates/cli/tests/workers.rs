@@ -23,7 +23,7 @@ fn node_with_run(lease_ms: u64) -> Node {
     let step = |name: &str| {
         let call = format!("RUN /order/1/{name}");
         json!({ "name": name, "resource": "workers", "kind": "step", "do": call, "undo": call,
-            "retry": { "attempts": 3, "first_ms": 1 },
+            "retry": { "attempts": 3, "first_ms": 1 }, "on_exhausted": "abort",
             "undo_retry": { "attempts": 2, "first_ms": 1 } })
     };
     let saga = json!({ "name": "order", "version": 1, "branches": [step("book"), step("pay")] });

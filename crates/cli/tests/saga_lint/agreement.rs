@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use handfast_client::wire::Definition;
+use handfast_client::wire::{Definition, FindingLevel};
 use handfast_node::sagas::lint;
 use handfast_saga::Schema;
 use serde_json::{Value, json};
@@ -50,6 +50,8 @@ fn difference(
 ) -> Option<String> {
     let call = format!("PUT /v1/sagas/{}", definition.name);
     let response = world.node.send(&call, text).unwrap();
+    let found = handfast_saga::definition::lint(definition);
+    let has_own_errors = found.iter().any(|it| it.level == FindingLevel::Error);
     match (errors.first(), response.status) {
         // A valid request is refused only for its gid, so nothing runs.
         (None, 200 | 201) => match start(world, definition, TAKEN_GID) {
@@ -57,7 +59,7 @@ fn difference(
             refusal => Some(format!("it is stored, but no run begins: {refusal:?}")),
         },
         (Some(_), 400..500) if errors.iter().any(|code| response.body["code"] == **code) => None,
-        (Some(_), 422) if !handfast_saga::definition::validate(definition).is_empty() => None,
+        (Some(_), 422) if has_own_errors => None,
         // The node says that no run could begin. Lint would share a mistake, so a start is tried.
         (Some(_), 422) if response.body["code"] == "bad_saga" => {
             let response = start(world, definition, &definition.name).ok()?;

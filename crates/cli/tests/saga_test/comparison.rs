@@ -68,7 +68,8 @@ impl Case {
         if id != "x" && random.one_in(2) {
             step["without_output"] = "continue".into();
         }
-        step["undo"] = format!("DELETE {path}.undo/{id}{query}").into();
+        step["undo"] = json!({ "call": format!("DELETE {path}.undo/{id}{query}"),
+            "responses": { "done": [204] } });
         step["absent_is_undone"] = random.one_in(3).into();
         let rules = [
             json!({ "retry": [422] }),
@@ -123,7 +124,7 @@ impl Case {
 
     fn definition(&self) -> Value {
         let retry = json!({ "attempts": 2, "first": "1ms", "call": "1m", "within": "10m" });
-        let defaults = json!({ "retry": retry, "undo_retry": retry });
+        let defaults = json!({ "retry": retry, "undo_retry": retry, "on_exhausted": "abort" });
         json!({ "name": self.name, "version": 1, "deadline": "1h",
                 "defaults": defaults, "branches": self.branches })
     }

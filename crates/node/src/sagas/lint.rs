@@ -22,14 +22,16 @@ pub fn findings(definition: &Definition, now_ms: u64) -> Vec<SagaFinding> {
 
 /// The reasons why no node would store a definition.
 pub fn errors(definition: &Definition, now_ms: u64) -> Vec<SagaFinding> {
-    check(definition, now_ms).err().unwrap_or_default()
+    let mut errors = findings(definition, now_ms);
+    errors.retain(|finding| finding.level == FindingLevel::Error);
+    errors
 }
 
-/// Returns the rules of a node that would store the definition.
+/// Returns the rules of a node that could run the definition. An earlier release may have stored
+/// it, so it need not pass as a new version.
 pub(super) fn check(definition: &Definition, now_ms: u64) -> Result<Rules, Vec<SagaFinding>> {
     check_size(definition).map_err(|problem| vec![finding(problem)])?;
-    let mut errors = handfast_saga::definition::lint(definition);
-    errors.retain(|finding| finding.level == FindingLevel::Error);
+    let errors = handfast_saga::definition::validate(definition);
     if !errors.is_empty() {
         return Err(errors);
     }
