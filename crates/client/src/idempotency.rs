@@ -81,8 +81,8 @@ pub use self::{
 const KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const NO_CALLER: &str = "it is missing, so the keys of different callers cannot be told apart. \
     Name the headers that identify a caller and stay the same in a retry, as in `caller = \
-    [\"x-api-key\"]`; or write `caller = [\"nobody\"]` for one shared set of keys; or give the layer \
-    a `user` function";
+    [\"x-api-key\"]`; or write `caller = [\"nobody\"]` for one shared set of keys; or give the \
+    layer a `user` function";
 
 /// The body of a request as the service gets it: untouched, or read already.
 pub type RequestBody<B> = Either<B, Full<Bytes>>;

@@ -20,9 +20,9 @@ use crate::{
 /// `{{` and the tag. It is made by the first template value.
 static OPENING: OnceLock<String> = OnceLock::new();
 
-/// A template value: text in which the node replaces `{{branch.field}}` and `{{input.field}}`. Plain
-/// strings [arrive unchanged](crate::Builder::literal_strings). Pass it only text that you have
-/// written, and put users' text beside the result:
+/// A template value: text in which the node replaces `{{branch.field}}` and `{{input.field}}`.
+/// Plain strings [arrive unchanged](crate::Builder::literal_strings). Pass it only text that you
+/// have written, and put users' text beside the result:
 ///
 /// ```
 /// use handfast_client::{Call, path_segment, template};

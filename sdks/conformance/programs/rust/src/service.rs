@@ -107,7 +107,10 @@ async fn step(
         execute!(tx, Vec::from_iter(lock));
         let settled = barrier::run(&call, &mut tx, async |db| -> Result<Verdict, Failed> {
             execute!(db, body.sql, body.swallow);
-            if body.fail { Err(Failed("the scenario has asked for a failure".into())) } else { Ok(verdict) }
+            if body.fail {
+                return Err(Failed("the scenario has asked for a failure".into()));
+            }
+            Ok(verdict)
         });
         let settled = settled.await?;
         tx.commit().await?;
