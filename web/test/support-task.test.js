@@ -27,6 +27,7 @@ const step = (name) => ({
 const ORDER = {
   name: "order",
   version: 1,
+  defaults: { on_exhausted: "abort" },
   labels: { customer: "{{input.customer}}", note: "{{input.note}}" },
   branches: [step("charge"), step("book")],
 };

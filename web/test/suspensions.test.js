@@ -31,8 +31,15 @@ const suspensionsOf = async (stage, saga) =>
 /** Stores a saga with the steps `reserve` and `charge`, and a branch that prepares. */
 function store(stage, name, charge = {}, version = 1) {
   const branches = [
-    { name: "reserve", kind: "step", resource: "stock", do: "POST /reserve" },
-    { name: "charge", kind: "step", resource: "payments", do: "POST /charges", ...charge },
+    { name: "reserve", kind: "step", resource: "stock", do: "POST /reserve", undo: "POST /free" },
+    {
+      name: "charge",
+      kind: "step",
+      resource: "payments",
+      do: "POST /charges",
+      undo: "POST /refunds",
+      ...charge,
+    },
     { name: "books", resource: "bank-a", keys: [{ op: "add", key: name, by: 1 }] },
   ];
   return stage.api(`PUT /v1/sagas/${name}`, { name, version, deadline_ms: 600_000, branches });

@@ -111,7 +111,7 @@ fn a_case_compares_all_digits_of_a_number() {
 
 #[test]
 fn an_output_is_judged_as_a_node_judges_it() {
-    let saga = "name: s\nversion: 1\nbranches:\n\
+    let saga = "name: s\nversion: 1\ndefaults: {on_exhausted: abort}\nbranches:\n\
         - {name: card, resource: r, kind: step, do: POST /card, undo: DELETE /card, \
            responses: {done: ['!has(body.error)']}}\n\
         - {name: label, resource: r, kind: step, do: POST /label, undo: 'DELETE /{{label.id}}', \

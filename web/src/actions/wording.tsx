@@ -32,6 +32,7 @@ const RESTART_CAUTIONS: Record<string, string> = {
   refused: "it was refused for a business reason",
   signalled: "it took a signal, which the next try will not have",
   no_failed_step: "no step is known to have failed; it may have waited in vain",
+  child_twice: "another try of its parent or child already does the same work",
   has_parent: "a step of another run started it; to restart both may do its work twice",
   before_restore: "it is from before a restore, and a lost try of it may have committed",
   announced: "a delivery may have announced its abort",

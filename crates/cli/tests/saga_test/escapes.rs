@@ -7,7 +7,9 @@ use super::test;
 /// The first call of a run; null if the run is refused before it.
 fn first_call(act: &Value, undo: &Value, text: &str) -> Value {
     let step = json!({ "name": "a", "resource": "r", "kind": "step", "do": act, "undo": undo });
-    let saga = json!({ "name": "s", "version": 1, "branches": [step] }).to_string();
+    let saga = json!({ "name": "s", "version": 1, "defaults": { "on_exhausted": "abort" },
+        "branches": [step] });
+    let saga = saga.to_string();
     let input = json!({ "x": text }).to_string();
     let (_, out) = test(&saga.replace('@', "{{input.x}}"), "", &["--input", &input, "--json"]);
     let report: Value = serde_json::from_str(&out).unwrap_or_else(|_| panic!("{out}"));
