@@ -1,6 +1,7 @@
 package handfast
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"slices"
@@ -84,8 +85,15 @@ func (r *keyRule) callerOf(request *http.Request) (digest string, isUser bool) {
 
 // withFormerCaller lets the node find a key that the request's first attempt has stored under
 // another caller, so that the request does not run again.
-func withFormerCaller(begin wire.BeginKey, request *http.Request) beginKey {
+//
+// Requests without a caller share their keys, but must not get each other's responses. So their
+// cookies count for the fingerprint. As a caller, a changed cookie would run them again.
+func (r *keyRule) withFormerCaller(begin wire.BeginKey, request *http.Request) beginKey {
 	former := keys.Caller(request, formerCallerSources)
+	// A look compares only the parts that it has, so it has this one also without cookies.
+	if begin.Caller == "" && len(r.callerHeaders()) > 0 && (former != "" || begin.Look) {
+		begin.Fingerprint["caller"] = cmp.Or(former, keys.OfNothing())
+	}
 	if former == begin.Caller {
 		return beginKey{BeginKey: begin}
 	}

@@ -123,7 +123,7 @@ func (h *keyHandler) serveOnce(w http.ResponseWriter, r *http.Request, rule *key
 		return
 	}
 	fingerprint, isWholeBody := keys.Fingerprint(r, compared, rule.Headers, rule.Fields)
-	begin := withFormerCaller(wire.BeginKey{
+	begin := rule.withFormerCaller(wire.BeginKey{
 		Request: rand.Text(), Caller: caller, Fingerprint: fingerprint, IfUnknown: rule.IfUnknown,
 		Lease: milliseconds(rule.Lease), Retain: milliseconds(rule.Retain),
 	}, r)
@@ -279,7 +279,7 @@ func (h *keyHandler) poll(w http.ResponseWriter, r *http.Request, address []stri
 	}
 	look := wire.BeginKey{Fingerprint: keys.RouteFingerprint(method, path), Look: true}
 	look.Caller, _ = rule.callerOf(r)
-	begun, response, err := h.begin(r.Context(), key, withFormerCaller(look, r), 0)
+	begun, response, err := h.begin(r.Context(), key, rule.withFormerCaller(look, r), 0)
 	switch {
 	case err == nil:
 		rule.replay(w, begun.KeyReplay)

@@ -64,7 +64,9 @@ it("an edit keeps headers and digits, or says that it does not", async (tab) => 
   await dialog.getByLabel("Header x-tenant").fill("7");
   const body = await dialog.getByLabel("Body").inputValue();
   await dialog.getByLabel("Body").fill("[0.12345678901234567890]");
-  await sees("The number 0.12345678901234567890 may lose digits");
+  await sees("0.12345678901234567890 has more digits than a number keeps");
+  await dialog.getByLabel("Body").fill("[10.50]");
+  await sees("The number 10.50 may lose digits");
   await axe();
   await dialog.getByLabel("Body").fill(body);
   const sent = page.waitForRequest(/:edit$/);

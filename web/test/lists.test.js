@@ -138,7 +138,11 @@ it("a paused run gets more time, and its step an output", async ({ page, open, s
   const poll = (more) =>
     stage.api("POST /v1/workers/workers:poll", { worker: "w", sagas: ["ship@1"], ...more });
   const branches = [
-    step("book", "workers", { do: "RUN /ship/1/book", retry: { attempts: 1 } }),
+    step("book", "workers", {
+      do: "RUN /ship/1/book",
+      retry: { attempts: 1 },
+      compensation: "none",
+    }),
     { name: "check", kind: "wait", require: "book.tracking == '1Z'" },
   ];
   const defaults = { on_exhausted: "pause" };

@@ -37,7 +37,7 @@ function store(stage, name, charge = {}, version = 1) {
       kind: "step",
       resource: "payments",
       do: "POST /charges",
-      undo: "POST /refunds",
+      compensation: "none",
       ...charge,
     },
     { name: "books", resource: "bank-a", keys: [{ op: "add", key: name, by: 1 }] },

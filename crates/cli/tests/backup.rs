@@ -133,7 +133,7 @@ fn a_proxy_is_backed_up_at_its_admin_address() {
     let world = World::new();
     let proxy = |dir: &str| {
         let addresses = "--listen 127.0.0.1:0 --admin 127.0.0.1:0 --upstream http://127.0.0.1:1";
-        Server::start(world.command(&format!("proxy {addresses} --data-dir {dir}")))
+        Server::start(world.command(&format!("proxy {addresses} --caller nobody --data-dir {dir}")))
     };
     let first = proxy("a");
     first.ok("POST /v1/keys/proxy/k:begin", &json!({ "lease_ms": 600_000 }));

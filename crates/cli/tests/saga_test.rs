@@ -139,7 +139,7 @@ fn an_output_is_judged_as_a_node_judges_it() {
 
 #[test]
 fn an_output_that_a_call_after_the_commit_cannot_take_aborts_the_run() {
-    let quote = "name: s\nversion: 1\nbranches:\n\
+    let quote = "name: s\nversion: 1\ndefaults: {on_exhausted: abort}\nbranches:\n\
         - {name: q, resource: r, kind: step, do: POST /q, undo: 'DELETE /q/{{q.b}}'}\n";
     for later in [
         "- {name: d, resource: r, kind: deliver, do: 'POST /{{q.a + q.b}}'}",

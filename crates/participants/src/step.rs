@@ -52,6 +52,8 @@ pub struct SqlStep {
     /// Needed where an earlier try may still arrive. Wrong where the do is tried again after a
     /// refusal.
     pub refusal_is_final: bool,
+    /// For a do: a fault pauses it, and so bars nothing. It must run when the fault is mended.
+    pub pauses_at_fault: bool,
     /// For an undo: its do is known to be done. A missing mark is then a case for an operator.
     pub is_known_done: bool,
     /// The item's place in its list, if the branch has one. Each item has marks of its own, and
@@ -68,6 +70,7 @@ impl SqlStep {
             sql,
             within,
             refusal_is_final: false,
+            pauses_at_fault: false,
             is_known_done: false,
             item: None,
         }
@@ -203,8 +206,8 @@ impl Attempt<'_> {
             }
             Err(Failure::NotDone(why)) => why,
         };
-        // After a fault the step may pause, and must be able to run when that is mended.
-        let bars = self.step.verb == Verb::Do && self.step.refusal_is_final && !why.is_fault();
+        let pauses = self.step.pauses_at_fault && why.is_fault();
+        let bars = self.step.verb == Verb::Do && self.step.refusal_is_final && !pauses;
         let found = self.look(db, bars.then_some(&why)).await?;
         Ok(match found {
             Found { is_undone: true, .. } if is_undo => self.done(None),

@@ -92,7 +92,7 @@ fn locks_and_second_reads_protect() {
     }
     let again = step("again", json!({"sql": [["SELECT free FROM item"]]}));
     let check = |what: &str| json!({"name": "c", "kind": "wait", "require": what}).to_string();
-    assert!(!is_lost(&[&read, &again, &check("again.free == read.free"), &write]));
+    assert!(!is_lost(&[&read, &again, &check("double(again.free) == double(read.free)"), &write]));
     assert!(is_lost(&[&read, &again, &check("read.free >= 3"), &write]));
 }
 

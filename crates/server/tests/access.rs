@@ -234,7 +234,8 @@ async fn the_role_read_does_not_see_an_input_in_a_databases_error() {
         databases[0].run("CREATE TABLE numbers (n INT)").await;
         let sql = json!({ "sql": [[statement, ["{{input.card}}"]]] });
         for (name, kind, mut branch) in [
-            ("step", "step", json!({ "do": sql, "compensation": "none" })),
+            ("step", "step", json!({ "do": sql, "compensation": "none", "on_exhausted": "abort" })),
+            ("paused", "step", json!({ "do": sql, "compensation": "none" })),
             ("later", "deliver", json!({ "do": sql })),
         ] {
             (branch["name"], branch["resource"]) = (json!("b"), json!("d0"));
@@ -247,6 +248,7 @@ async fn the_role_read_does_not_see_an_input_in_a_databases_error() {
         for path in [
             "/v1/transactions?state=stuck",
             "/v1/transactions/step",
+            "/v1/transactions/paused",
             "/v1/transactions/later",
             "/v1/sagas/step/runs",
             "/v1/overview",

@@ -237,7 +237,7 @@ async fn positions_that_a_loss_has_skipped_are_no_lag() {
 async fn runs_fail_until_three_commit_and_a_refusal_is_no_failure() {
     let (world, service) = world().await;
     let book = json!({ "name": "book", "resource": "svc", "kind": "step", "do": "POST /book",
-        "undo": "DELETE /book", "retry": { "attempts": 1 } });
+        "undo": "DELETE /book", "retry": { "attempts": 1 }, "on_exhausted": "abort" });
     put(&world, "/v1/sagas/trip", json!({ "name": "trip", "version": 1, "branches": [book] }))
         .await;
     let run = async |gids: &[&str], status: u16, state: &str| {

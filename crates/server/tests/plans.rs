@@ -250,6 +250,8 @@ async fn a_plan_says_how_long_it_may_take() {
     assert_eq!((hasty.first_ms, hasty.cap_ms), (100, 100), "only one is given");
     let [called, database] = [0, 1].map(|at: usize| patient.branches[at].planned.clone());
     let wanted = Patience { attempts: Some(7), first_ms: 20_000, cap_ms: 20_000, ..Patience::STEP };
+    // The time is long enough for all attempts that are written.
+    let wanted = Patience { within_ms: Some(211_120), ..wanted };
     assert_eq!((called.patience, called.persistence), (wanted, Patience::UNTIL_DONE));
     assert_eq!((database.persistence.attempts, database.persistence.cap_ms), (None, 2_000));
 }

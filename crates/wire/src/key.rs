@@ -9,6 +9,10 @@ use utoipa::ToSchema;
 
 use super::not_null;
 
+/// The part of a fingerprint with the cookies of a request that has no caller. The key of a former
+/// caller lacks it, because the cookies are in that key's name.
+pub const GUEST_PART: &str = "caller";
+
 /// Begins the run of a request under its key, or asks what became of an earlier one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]

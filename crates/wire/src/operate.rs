@@ -77,7 +77,8 @@ pub struct ResolveRequest {
     /// Why; kept with the transaction.
     pub reason: String,
     /// The output of a step that is declared done before the decision, in at most 64 KiB. It is
-    /// needed if a later branch uses that output.
+    /// needed if a later branch uses that output. It also replaces the output of a step that is
+    /// done, while a paused branch or the step's stuck compensation uses it.
     #[serde(default, skip_serializing_if = "RawJson::is_null")]
     pub output: RawJson,
 }

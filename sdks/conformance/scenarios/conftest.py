@@ -34,9 +34,8 @@ def pytest_collection_modifyitems(items):
 
 
 def pytest_sessionfinish(session, exitstatus):
-    """With only some languages, a file may have no scenario in one of the rounds."""
-    is_narrowed = all(map(os.environ.get, ["HANDFAST_TEST_LANGUAGES", "HANDFAST_TEST_ROUND"]))
-    if is_narrowed and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+    """A file may have no scenario in one of the rounds, as if its scenarios need no program."""
+    if os.environ.get("HANDFAST_TEST_ROUND") and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
         session.exitstatus = pytest.ExitCode.OK
 
 

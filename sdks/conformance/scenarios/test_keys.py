@@ -81,6 +81,14 @@ def test_without_a_user_s_id_the_token_counts_and_no_cookie(shop_of):
     assert nonce(shop.pay({"Authorization": "Bearer bob"})) != first
 
 
+def test_guests_share_no_response_and_a_changed_cookie_charges_nothing(shop_of):
+    shop, ann = shop_of(BY_USER), {"Cookie": "session=ann"}
+    assert nonce(shop.pay(ann)) == nonce(shop.pay(ann))
+    for other in ({"Cookie": "session=bob"}, {}):
+        assert shop.pay(other).json().get("code") == "key_reused"
+    assert shop.charges() == 1
+
+
 def test_nobody_is_one_caller(shop_of):
     shop = shop_of({"caller": ["nobody"]})
     assert (nonce(shop.pay(ANN)) == nonce(shop.pay({}))) and shop.charges() == 1
@@ -103,17 +111,20 @@ def store_as_before(shop, node, headers):
     nonce(shop.pay(headers, key=f"{shop.name}-probe"))
     shop.database.run(f"DELETE FROM entry WHERE name = '{shop.name}'")
     sent = next(one for one in shop.network.requests if one.path.endswith("-probe:begin"))
-    begin = {"fingerprint": json.loads(sent.body)["fingerprint"]} | former_caller(headers)
+    fingerprint = json.loads(sent.body)["fingerprint"]
+    fingerprint.pop("caller", None)
+    begin = {"fingerprint": fingerprint} | former_caller(headers)
     run = node.http.post(f"/v1/keys/conformance/{shop.name}:begin", json=begin).json()
     response = {"status": 201, "body": json.dumps({"nonce": "former"})}
     end = {"owner": run["owner"], "response": response}
     node.http.post(f"/v1/keys/{run['scope']}/{shop.name}:complete", json=end).raise_for_status()
 
 
-def test_a_key_of_the_former_caller_is_replayed(shop_of, node):
+@pytest.mark.parametrize("headers", [ANN, {"Cookie": "session=ann"}], ids=["user", "guest"])
+def test_a_key_of_the_former_caller_is_replayed(shop_of, node, headers):
     shop = shop_of(BY_USER)
-    store_as_before(shop, node, ANN)
-    assert (nonce(shop.pay(ANN)), shop.charges()) == ("former", 0)
+    store_as_before(shop, node, headers)
+    assert (nonce(shop.pay(headers)), shop.charges()) == ("former", 0)
 
 
 def test_a_key_that_anybody_may_have_stored_is_neither_replayed_nor_run(shop_of, node):

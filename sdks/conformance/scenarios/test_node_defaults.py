@@ -129,6 +129,52 @@ def test_a_plain_202_is_not_sent_again(launch, node, service, name, mail):
     assert node.ended(name)["state"] == "committed"
 
 
+@pytest.mark.parametrize("kind", ["step", "deliver"])
+def test_the_paused_item_of_a_list_is_resolved_after_a_kill(launch, node, service, name, kind):
+    respond(service, "/mail/2", httpx.Response(202))
+    mail = MAIL | {"kind": kind, "do": "POST /mail/{{item}}", "for_each": "input.to", "at_once": 1}
+    if kind == "step":
+        mail["compensation"] = "none"
+    launch(mail, input={"to": [1, 2, 3]})
+    assert node.halted(name)["branches"][0]["state"] == "stuck"
+    node.kill()
+    node.start()
+    node.command(name, "resolve", branch="mail", outcome="committed", reason="it was sent")
+    assert node.ended(name)["state"] == "committed"
+    assert paths(service, name) == ["/mail/1", "/mail/2", "/mail/3"]
+
+
+def test_an_abort_after_a_kill_undoes_the_items_beside_a_paused_one(launch, node, service, name):
+    respond(service, "/hold/1", httpx.Response(202))
+    respond(service, "/hold/2", httpx.Response(500))
+    hold = call("hold", do="POST /hold/{{item}}", undo="POST /free/{{item}}")
+    launch(hold | {"for_each": "input.lines", "at_once": 2}, input={"lines": [1, 2, 3]})
+    node.pauses_at(name, "hold")
+    node.kill()
+    node.start()
+    node.command(name, "resolve", branch="hold", outcome="aborted", reason="1 is not held")
+    assert node.ended(name)["state"] == "aborted"
+    assert [path for path in paths(service, name) if "free" in path] == ["/free/2"]
+
+
+def test_a_stuck_undo_takes_a_corrected_output(launch, charge, node, service, name):
+    respond(service, "/refund/true", httpx.Response(400))
+    launch(charge | {"undo": "POST /refund/{{charge.paid}}"}, call("ship", do="POST /refuse"))
+    assert node.halted(name)["branches"][0]["state"] == "stuck"
+    corrected = {"branch": "charge", "outcome": "committed", "output": {"paid": "ch_1"}}
+    node.command(name, "resolve", **corrected, reason="from the provider's page")
+    assert (node.ended(name)["state"], paths(service, name)[-1]) == ("aborted", "/refund/ch_1")
+
+
+def test_a_bulk_restart_takes_a_run_whose_deadline_ended_its_pause(launch, charge, node, name):
+    launch(charge, BUGS["a renamed column"](name) | {"compensation": "easy"})
+    node.pauses_at(name, "ship")
+    node.advance(91 * DAY_MS)
+    assert node.ended(name)["state"] == "aborted"
+    node.command(name, "restart", only_without_cautions=True)
+    node.pauses_at(f"{name}:try2", "ship")
+
+
 def test_a_202_with_a_time_is_sent_again(launch, node, service, name):
     respond(
         service, "/mail", httpx.Response(202, headers={"Retry-After": "0"}), httpx.Response(200)
@@ -230,6 +276,17 @@ class TestSubscriptions:
         node.command(gid, "retry")
         eventually(lambda: 2 in self.shipped(service))
         assert self.shipped(service) == [1, 3, 4, 1, 2]
+
+    def test_the_deadline_of_a_paused_run_parks_its_message(self, node, service):
+        respond(service, "/ship/1", httpx.Response(500), httpx.Response(200))
+        self.append(node, "order-a", 1)
+        gid = eventually(lambda: service.requests)[0].headers["handfast-transaction"]
+        node.pauses_at(gid, "ship")
+        node.advance(91 * DAY_MS)
+        eventually(lambda: node.http.get("/v1/groups/orders").json().get("parked"))
+        node.http.post("/v1/groups/orders:retry", json={}).raise_for_status()
+        eventually(lambda: node.http.get(f"/v1/transactions/{gid}:try2").is_success)
+        assert node.ended(f"{gid}:try2")["state"] == "committed"
 
     def test_a_renamed_subscription_runs_no_old_event(self, node, service):
         self.append(node, "order-a", 1)

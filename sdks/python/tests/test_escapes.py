@@ -6,7 +6,8 @@ import uuid
 import pytest
 from libraries import ALL, App, both, connect, done, entered, over
 
-from handfast import Handfast, NotFound, outside_transaction
+from handfast import Call, Handfast, NotFound, barrier, outside_transaction
+from handfast._db.connection import finish, transaction
 
 pytestmark = pytest.mark.anyio
 
@@ -69,6 +70,26 @@ async def test_a_write_outside_the_transaction_stays(app, other):
             await app.insert()
             raise KeyError
     assert (app.has(), other.has()) == (False, True)
+
+
+@both("session", "psycopg")
+async def test_a_block_inside_a_step_cannot_write_to_the_step_s_database(app, other):
+    def debit():
+        with other.hf.transaction() as tx:
+            tx.join("db", other.db)
+            finish(other.insert())
+
+    def step(gid, work):
+        with transaction(lambda: app.database.connect()) as db:
+            barrier.run(Call(gid, "debit", "do"), db, work)
+
+    with contextlib.closing(app.database.connect(autocommit=True)) as connection:
+        barrier.install(connection)
+    with pytest.raises(RuntimeError, match="outside_transaction"):
+        step(app.gid, debit)
+    assert not other.has()
+    step(other.gid, outside_transaction()(debit))
+    assert other.has()
 
 
 @both("session", "async_session", "psycopg")

@@ -143,7 +143,7 @@ async fn hear(State(state): State<Arc<Mutex<Journal>>>, request: Request) -> Sta
     let mut journal = state.lock().unwrap();
     match request.uri().path() {
         "/tell" if journal.is_away => return StatusCode::SERVICE_UNAVAILABLE,
-        "/slow" if !journal.is_prompt => return StatusCode::ACCEPTED,
+        "/slow" if !journal.is_prompt => return StatusCode::TOO_EARLY,
         "/tell" if !journal.delivered.contains(&gid) => journal.delivered.push(gid),
         _ => {}
     }

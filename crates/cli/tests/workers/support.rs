@@ -21,6 +21,7 @@ branches:
     do: { call: RUN /order/1/charge, body: { order: "{{gid}}" } }
     undo: RUN /order/1/charge
     retry: { attempts: 2, first_ms: 1 }
+    on_exhausted: abort
     undo_retry: { first_ms: 1 }
 "#;
 

@@ -9,6 +9,7 @@ use hyper::{
 use sha2::{Digest as _, Sha256};
 
 use super::{digest::text_of, fingerprint::add, rule::header};
+use crate::wire::GUEST_PART;
 
 /// As the only entry of `caller`, it gives all requests one shared set of keys.
 const NOBODY: &str = "nobody";
@@ -63,6 +64,21 @@ impl CallerHeaders {
         let former = of_headers(&[Source::Header(AUTHORIZATION), Source::Header(COOKIE)], headers);
         let former_caller = (former != caller).then(|| former.unwrap_or_default());
         Identity { caller, former_caller, headers: self }
+    }
+}
+
+impl Identity {
+    /// Requests without a caller share their keys, but must not get each other's responses. So their
+    /// cookies count for the fingerprint. As a caller, a changed cookie would run them again.
+    ///
+    /// A look compares only the parts that it has, so it has this one also without cookies.
+    pub(super) fn guest_part(&self, is_look: bool) -> Option<(String, String)> {
+        if self.caller.is_some() || self.headers.is_nobody() {
+            return None;
+        }
+        let cookies = self.former_caller.clone();
+        let digest = cookies.or_else(|| is_look.then(|| text_of(Sha256::new())))?;
+        Some((GUEST_PART.into(), digest))
     }
 }
 

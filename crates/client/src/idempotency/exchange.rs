@@ -177,6 +177,7 @@ where
     let rule = &checked.rule;
     let (head, body) = request.into_parts();
     let key = key(checked, &head.headers).map_err(Refusal::BadKey)?;
+    let guest_part = identity.guest_part(false);
     let Identity { caller, former_caller, headers } = identity;
     if caller.is_none() && rule.caller_required {
         return Err(Refusal::NoCaller(headers.to_string()));
@@ -196,7 +197,7 @@ where
         }
     };
     let begin = BeginKey {
-        fingerprint: parts,
+        fingerprint: parts.into_iter().chain(guest_part).collect(),
         caller,
         former_caller,
         lease_ms: rule.lease_ms,

@@ -49,7 +49,7 @@ impl Polled {
         self,
         store: S,
         rule: Arc<Checked>,
-        Identity { caller, former_caller, .. }: Identity,
+        identity: Identity,
     ) -> Response<Bytes> {
         let docs = &rule.rule.docs;
         if rule.rule.if_running != IfRunning::Accept {
@@ -57,7 +57,9 @@ impl Polled {
             return Refusal::NoRequest.response(docs);
         }
         // Nor those of another route, whose rule may differ.
-        let fingerprint = of_route(&self.method, &self.path);
+        let mut fingerprint = of_route(&self.method, &self.path);
+        fingerprint.extend(identity.guest_part(true));
+        let Identity { caller, former_caller, .. } = identity;
         let begin =
             BeginKey { fingerprint, caller, former_caller, look: true, ..BeginKey::default() };
         let refusal = match store.begin(&self.key, begin).await {

@@ -95,12 +95,19 @@ impl Redis {
         }))
     }
 
-    async fn wait_to_begin(&self, key: &str, begin: BeginKey) -> Result<Begun<KeyRun>, StoreError> {
+    async fn wait_to_begin(
+        &self,
+        key: &str,
+        mut begin: BeginKey,
+    ) -> Result<Begun<KeyRun>, StoreError> {
         let key_use =
             |caller: Option<String>| self.key_use(self.name(key, caller.as_deref()), &begin);
         let Chosen::Caller(caller) = choose(&begin, key_use).await? else {
             return Ok(Begun::Unknown);
         };
+        if caller != begin.caller {
+            begin.fingerprint.remove(crate::wire::GUEST_PART);
+        }
         let lease_ms = begin.lease_ms.unwrap_or(LEASE_MS);
         let run = KeyRun {
             scope: self.name(key, caller.as_deref()),

@@ -87,6 +87,7 @@ impl<'a> Transition<'a> {
         }
         if known.is_paused(branch) {
             progress.activity = Activity::Waiting;
+            self.restore_paused_items(known, branch);
             return self.keep_queue_position(known, branch);
         }
         if known.has_rules() && self.defer_for_rules(known, branch) {

@@ -39,7 +39,11 @@ impl Execution {
             let resolve = format!("handfast tx resolve {} {}", view.gid, branch.name);
             branch.cure = match last.and_then(cure) {
                 _ if known.is_paused_at_fault(at) => Some(cure_of_fault(known, at, &view.gid)),
-                _ if is_stuck && known.decision.is_some() && known.takes_corrected_output(at) => {
+                _ if is_stuck
+                    && known.decision.is_some()
+                    && known.has_partial_output(at)
+                    && known.takes_corrected_output(at) =>
+                {
                     Some(format!(
                         "Its output could not be kept whole. To run its compensation with a \
                          shorter one: {resolve} --done --output '…' --reason '…'"

@@ -436,6 +436,7 @@ impl Filling {
         let is_repeated = self.is_repeated || run.epoch < epoch;
         let mut step = SqlStep::new(branch, verb, sql, within);
         step.refusal_is_final = verb == Verb::Do && is_repeated && precedes_no_return;
+        step.pauses_at_fault = self.plan.terms.pauses_at_fault(index);
         (step.is_known_done, step.item) = (verb == Verb::Undo && self.is_known_done, self.item);
         step
     }

@@ -54,7 +54,7 @@ impl TryStarter {
     /// Whether no try follows this undone run, because it would do and undo the same steps.
     pub fn gives_up(self, run: &wire::TransactionView) -> bool {
         self == Self::Flow
-            && failure(run).is_some_and(is_permanent)
+            && failure(run, self).is_some_and(is_permanent)
             && run.branches.iter().any(may_have_done_step)
     }
 }
@@ -94,7 +94,7 @@ pub(super) fn own_condition(rules: &Rules) -> Option<&str> {
 
 /// Whether another try may follow this run, once it is undone.
 pub(crate) fn may_run_again(run: &wire::TransactionView, starter: TryStarter) -> bool {
-    failure(run).is_some()
+    failure(run, starter).is_some()
         && !has_taken_signal(run)
         && !has_step_without_undo(run)
         && !starter.gives_up(run)
@@ -107,23 +107,38 @@ pub fn is_permanent(reason: &AbortReason) -> bool {
 
 /// The reason of an abort, unless that is the saga's own answer, such as a refusal. So either the
 /// fault may pass, or the saga could not use its values.
-pub fn failure(run: &wire::TransactionView) -> Option<&AbortReason> {
-    let reason = run.reason.as_ref().filter(|_| !has_waited(run))?;
+pub fn failure(run: &wire::TransactionView, starter: TryStarter) -> Option<&AbortReason> {
+    let reason = run.reason.as_ref().filter(|_| !is_last_try(run, starter))?;
     let is_invalid = codes::find(&reason.code).is_some_and(|code| code.status == 422);
     let is_failure =
         reason.retryable || is_invalid || lacks_values(run, reason) && !announces_any_abort(run);
     is_failure.then_some(reason)
 }
 
-/// Whether the run has waited or paused.
-/// Its message is acknowledged then. A duplicate must not get further than the original.
+/// Whether the run has got so far that no try follows it, whatever its outcome.
+/// Its message may be acknowledged then. A duplicate must not get further than the original.
+///
+/// The message of a paused run waits for the outcome, or the deadline would drop it unnoticed. That
+/// is not needed if the run announces its abort, and a flow has no place for such a wait.
+pub fn is_last_try(run: &wire::TransactionView, starter: TryStarter) -> bool {
+    let announces_abort = || run.branches.iter().any(|it| it.when == Some(When::Aborted));
+    has_waited(run)
+        || has_line_before_abort(run, &[PAUSED])
+            && (starter == TryStarter::Flow || announces_abort())
+}
+
+/// Whether the run has waited for a signal, a time or a reply.
+fn has_waited(run: &wire::TransactionView) -> bool {
+    has_line_before_abort(run, &[WAITS, ACCEPTED_FOR_LATER])
+}
+
 /// A wait after the abort, as for the reply to an undo, acknowledges nothing.
-pub fn has_waited(run: &wire::TransactionView) -> bool {
+fn has_line_before_abort(run: &wire::TransactionView, kinds: &[&str]) -> bool {
     let counts_all = announces_any_abort(run);
     let lines = run.timeline.iter().map(|entry| entry.what.as_str());
     lines
         .take_while(|what| counts_all || *what != DECIDED_TO_ABORT)
-        .any(|what| [WAITS, ACCEPTED_FOR_LATER, PAUSED].contains(&what))
+        .any(|what| kinds.contains(&what))
 }
 
 /// Whether it has a delivery with `when: aborted` that is not left to the last try, as in a run of

@@ -11,7 +11,7 @@ use handfast_node_base::{
     platform::cluster::node_calls::{Call, Members, To},
     problem::{Problem, codes},
 };
-use handfast_wire::{BeginKey, BegunKey, KeyState};
+use handfast_wire::{BeginKey, BegunKey, GUEST_PART, KeyState};
 use serde::{Deserialize, Serialize};
 
 use super::{checks, error::KeyError, secret::CALLER_BYTES, service::Keys};
@@ -94,7 +94,7 @@ impl Keys {
         &self,
         scope: &str,
         key: &str,
-        begin: BeginKey,
+        mut begin: BeginKey,
         former_caller: &str,
     ) -> Result<BegunKey, KeyError> {
         let service = match begin.caller {
@@ -135,6 +135,7 @@ impl Keys {
             // Anybody may have stored it, so its response may be another customer's.
             return Err(KeyError::Unknown { attempt: former.attempt });
         }
+        begin.fingerprint.remove(GUEST_PART);
         match elsewhere {
             Some(members) => {
                 let begin = BeginFormerKey { scope: former_scope, key: key.into(), begin };

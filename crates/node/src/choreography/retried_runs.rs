@@ -23,7 +23,7 @@ use tokio::time::Instant;
 pub(crate) enum Fate {
     /// It may still abort for a passing reason, or is being undone after that.
     Open,
-    /// It has committed, waits, has paused, or cannot abort any more.
+    /// It has committed, cannot abort any more, or [is the last try](next_try::is_last_try).
     Kept,
     /// It has aborted, and that is the saga's answer.
     Aborted,
@@ -59,7 +59,7 @@ pub(crate) struct RetriedRuns<'a> {
     /// The try that is looked at, from 1.
     pub number: usize,
     pub has_begun: bool,
-    /// After this time, the walk no longer waits for an open run.
+    /// After this time, the walk no longer waits for an open run. With it, a stuck run ends the wait.
     pub until: Option<Instant>,
     /// The run as it was when the walk settled.
     pub settled: Option<wire::TransactionView>,
@@ -127,7 +127,9 @@ impl<'a> RetriedRuns<'a> {
             };
             check(&run, self.has_begun)?;
             match fate(&run, self.starter) {
-                Fate::Open if self.until.is_none_or(|until| Instant::now() < until) => {
+                Fate::Open
+                    if self.until.is_none_or(|until| !run.stuck && Instant::now() < until) =>
+                {
                     self.backoff.wait().await;
                 }
                 Fate::Again(why) if self.number == TRIES_MAX => return Ok(NextStep::GiveUp(why)),
@@ -163,13 +165,13 @@ fn is_undone(run: &wire::TransactionView) -> bool {
 pub(crate) fn fate(run: &wire::TransactionView, starter: TryStarter) -> Fate {
     match run.outcome {
         Outcome::Committed => return Fate::Kept,
-        Outcome::Unknown if next_try::has_waited(run) || has_passed_no_return(run) => {
+        Outcome::Unknown if next_try::is_last_try(run, starter) || has_passed_no_return(run) => {
             return Fate::Kept;
         }
         Outcome::Unknown => return Fate::Open,
         Outcome::Aborted => {}
     }
-    let Some(reason) = next_try::failure(run) else { return Fate::Aborted };
+    let Some(reason) = next_try::failure(run, starter) else { return Fate::Aborted };
     let message = quote_without_stack(&run.branches, &reason.message);
     let failure = |what: &str| RunFailure {
         why: format!("{} {what}: {}: {message}", run.gid, reason.code),

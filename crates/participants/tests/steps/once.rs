@@ -75,7 +75,12 @@ pub async fn a_refusal_leaves_nothing_and_bars_only_if_it_is_final(bed: &dyn Ste
         assert_eq!(code(why), wanted);
         assert_eq!(db.run_step(undo(&id, [bed.add(1, 1)])).await, done(""));
     }
-    assert_eq!((bed.value(1).await, bed.value(3).await), (Some(START), Some(START + 5)));
+    let id = branch(bed);
+    let mut paused = act(&id, [plain("nonsense")]);
+    (paused.refusal_is_final, paused.pauses_at_fault) = (true, true);
+    assert_eq!(code(db.run_step(paused).await), "sql_syntax");
+    assert_eq!(db.run_step(act(&id, [bed.add(3, 1)])).await, done("{}"), "mended");
+    assert_eq!((bed.value(1).await, bed.value(3).await), (Some(START), Some(START + 6)));
 }
 
 pub async fn tries_of_several_nodes_count_once(bed: &dyn StepBed) {

@@ -154,7 +154,8 @@ async fn the_condition_of_a_resource_does_not_judge_a_marked_success() {
             ("resources.svc.url", &service.url),
             ("resources.svc.responses.done", r#"["body.ok"]"#),
         ]);
-        assert_eq!(send(&world, ("PUT", "/v1/sagas/order"), order(), marks).await.status, 200);
+        let stored = send(&world, ("PUT", "/v1/sagas/order"), order(), marks).await;
+        assert_eq!(stored.status, 200, "{}", stored.body);
         let answer = run(&world, "a", false).await.body;
         assert_eq!(answer["outcome"], "committed", "{answer}");
     }

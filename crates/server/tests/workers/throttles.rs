@@ -27,7 +27,8 @@ fn gid(call: &Json) -> &str {
 #[tokio::test]
 async fn a_concurrency_holds_over_all_workers_and_lets_undos_pass() {
     let world = World::new(&[]);
-    store(&world, 1, json!({ "limit": { "concurrency": 2 }, "retry": { "attempts": 1 } })).await;
+    let options = json!({ "limit": { "concurrency": 2 }, "retry": { "attempts": 1 }, "on_exhausted": "abort" });
+    store(&world, 1, options).await;
     let gids = ["a", "b", "c", "d", "e"];
     for gid in gids {
         start(&world, "order", gid).await;
@@ -109,7 +110,8 @@ async fn a_suspension_takes_back_the_calls_that_no_worker_has_yet() {
 #[tokio::test]
 async fn a_function_that_asks_to_be_called_later_uses_no_attempt() {
     let world = World::new(&[("test_clock", "true")]);
-    store(&world, 1, json!({ "retry": { "attempts": 1, "within": "10m" } })).await;
+    let options = json!({ "retry": { "attempts": 1, "within": "10m" }, "on_exhausted": "abort" });
+    store(&world, 1, options).await;
     start(&world, "order", "g").await;
     assert_eq!(poll(&world, json!({})).await["takes_retry_after"], true);
     let later = json!({ "retry_after_ms": 240_000, "exception": { "type": "RetryLater" } });

@@ -170,6 +170,9 @@ func Caller(r *http.Request, sources []string) string {
 // the data of those begins with 0 or 1.
 func User(id string) string { return digest(AppendSized([]byte{2}, id)) }
 
+// OfNothing returns a digest that no caller has.
+func OfNothing() string { return digest(nil) }
+
 // cookies returns the rest of each cookie that begins with the prefix.
 func cookies(r *http.Request, prefix string) (values []string) {
 	for _, line := range r.Header.Values("Cookie") {

@@ -89,6 +89,22 @@ export function callersOf(
   return former === caller ? { caller } : { caller, former_caller: former ?? "" };
 }
 
+/**
+ * Requests without a caller share their keys, but must not get each other's responses. So their
+ * cookies count for the fingerprint. As a caller, a changed cookie would run them again.
+ *
+ * A look compares only the parts that it has, so it has this one also without cookies.
+ */
+export function guestPart(
+  rule: Rule,
+  callers: ReturnType<typeof callersOf>,
+  isLook = false,
+): Record<string, string> {
+  if (callers.caller !== undefined || rule.caller.length === 0) return {};
+  if (callers.former_caller) return { caller: callers.former_caller };
+  return isLook ? { caller: named(sha256("")) } : {};
+}
+
 /** The caller for an authenticated user. No digest of {@link callerOf} begins with this byte. */
 export function callerOfUser(id: string): string {
   const digest = sha256("").update(Uint8Array.of(2));

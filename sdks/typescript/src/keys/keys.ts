@@ -8,7 +8,14 @@ import { BadBody, type Incoming } from "../handlers/incoming.js";
 import { hasCode } from "../link/retry.js";
 import { warn } from "../log.js";
 import type * as wire from "../wire.js";
-import { callerOfUser, callersOf, fingerprint, ofRoute, splitPath } from "./fingerprint.js";
+import {
+  callerOfUser,
+  callersOf,
+  fingerprint,
+  guestPart,
+  ofRoute,
+  splitPath,
+} from "./fingerprint.js";
 import { refuse } from "./refusal.js";
 import { relay } from "./relay.js";
 import { compile, compileExempt, decoded, type KeyRule, type Rule } from "./rule.js";
@@ -193,9 +200,10 @@ export class Keys<R extends object = object> {
     const rule = this.#ruleOf(method, path);
     // Nobody was given this address, so it must not show responses to who only knows their keys.
     if (rule.ifRunning !== "accept" || !key) return refuse(rule, "no_such_key", NO_REQUEST);
+    const callers = callersOf(rule, await this.#userOf(incoming), incoming.headers);
     const look = {
-      fingerprint: ofRoute(method, path),
-      ...callersOf(rule, await this.#userOf(incoming), incoming.headers),
+      fingerprint: { ...ofRoute(method, path), ...guestPart(rule, callers, true) },
+      ...callers,
       look: true,
     };
     try {
@@ -247,7 +255,7 @@ async function read(
       await incoming.read(rule.requestBytesMax),
     );
     const begin = {
-      fingerprint: parts,
+      fingerprint: { ...parts, ...guestPart(rule, callers) },
       ...callers,
       lease_ms: rule.leaseMs,
       retain_ms: rule.retainMs,

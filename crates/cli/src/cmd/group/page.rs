@@ -159,7 +159,12 @@ mod tests {
     fn the_trouble_of_a_subscription_is_not_blamed_on_the_events() {
         let shown = |subscription| {
             let trouble = Some("`bus` is down".into());
-            let one = ConsumerGroup { trouble, subscription, ..ConsumerGroup::default() };
+            let one = ConsumerGroup {
+                trouble,
+                subscription,
+                created_at_ms: 1,
+                ..ConsumerGroup::default()
+            };
             group(&one) + &list(&GroupPage { groups: vec![one], next: None })
         };
         assert!(shown(true).contains("is stalled: `bus` is down"));

@@ -10,7 +10,7 @@ use crate::{
         BadCall, Call, Claim, Error, Row, Settled, Transaction, Verdict, claim, now_ms, record,
     },
     idempotency::{Begun, fingerprint::differing, former_caller},
-    wire::{BeginKey, KeyEnd, KeyReplay, StoredResponse},
+    wire::{BeginKey, GUEST_PART, KeyEnd, KeyReplay, StoredResponse},
 };
 
 /// How long an answer is kept if the request does not say it: a day.
@@ -60,8 +60,10 @@ impl Request {
     /// What becomes of the request, by the records in its own row and in its former caller's.
     pub fn meet(&self, own: Option<Record>, former: Option<Record>) -> Begun<()> {
         let is_shared = own.is_none() && self.is_former_shared;
+        let is_former = own.is_none();
         let Some(record) = own.or(former) else { return Begun::Running(()) };
-        let differing = differing(&record.fingerprint, &self.fingerprint);
+        let mut differing = differing(&record.fingerprint, &self.fingerprint);
+        differing.retain(|part| !is_former || part != GUEST_PART);
         match (differing.is_empty(), is_shared) {
             (true, false) => Begun::Done(record.replay),
             (false, false) => Begun::Differs(differing),

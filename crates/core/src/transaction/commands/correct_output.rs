@@ -1,8 +1,8 @@
 //! The command `resolve` with an output, for a step that has one already.
 //!
 //! An output normally never changes, because later calls are built from it. An operator may replace
-//! it only while it holds up the run: a branch that uses it is paused, or the step's undo is stuck
-//! because the output was too long to be kept. The record is a second `Done`.
+//! it only while it holds up the run: a branch that uses it is paused, or the step's undo uses it
+//! and is stuck, as when a part of it could not be kept. The record is a second `Done`.
 
 use alloc::{string::String, vec::Vec};
 
@@ -27,10 +27,7 @@ impl Known {
         let is_held_up = move |at: Index| match self.decision {
             None => recorded.vote == Voted::Yes && self.is_paused(at),
             Some(_) => {
-                at == step
-                    && self.is_pending(step)
-                    && matches!(recorded.fate, Fate::Stuck(_))
-                    && self.has_partial_output(step)
+                at == step && self.is_pending(step) && matches!(recorded.fate, Fate::Stuck(_))
             }
         };
         let uses_it = move |at: Index| self.uses(at).is_some_and(|uses| uses.contains(&step));

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use crate::{
     id::RequestId,
     transaction::{
-        Activity, Answer, Fate, Index, ItemEnd, ItemIndex, Known, Live, Record,
+        Answer, Fate, Index, ItemEnd, ItemIndex, Known, Live, Record,
         commands::resolve::Resolution, steps::no_return::PAST_NO_RETURN, transition::Transition,
     },
     vote::{Cause, JsonText, Refusal},
@@ -25,9 +25,7 @@ impl Known {
         };
         match self.branches[usize::from(branch)].fate {
             // It was stuck before a restart, or its items are in progress for too long.
-            Fate::Stuck(_) if calls.stuck.is_empty() => {
-                calls.in_activity(Activity::Waiting).collect()
-            }
+            Fate::Stuck(_) => live.failed_items(branch),
             _ => calls.stuck.iter().copied().collect(),
         }
     }

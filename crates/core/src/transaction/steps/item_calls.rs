@@ -19,7 +19,7 @@ use crate::{
     id::RunId,
     plan::{CallContext, Kind, Patience, Verb},
     transaction::{
-        Activity, Effect, Index, ItemEnd, ItemIndex, Items, Known, Progress, Record, finish,
+        Activity, Effect, Index, ItemEnd, ItemIndex, Items, Known, Live, Progress, Record, finish,
         indices,
         retries::{FailedCall, FailureKind, refusal_as_failure},
         transition::Transition,
@@ -93,6 +93,11 @@ impl ItemCalls {
         if let Some(item) = self.in_activity(Activity::Idle).next() {
             return Some(item);
         }
+        self.open_next(items, verb)
+    }
+
+    /// Opens the first item that was not considered yet, and still needs a call.
+    fn open_next(&mut self, items: &Items, verb: Verb) -> Option<ItemIndex> {
         let count = items.values().len();
         while self.passed < count {
             let is_back = matches!(verb, Verb::Undo | Verb::Cancel);
@@ -182,7 +187,27 @@ fn classify_failure(reply: &Reply, must_succeed: bool) -> (Option<FailureKind>, 
     (Some(failed.kind), failed.detail)
 }
 
+impl Live {
+    /// The items that hold up a branch: those that need an operator, or else all that have failed.
+    pub(crate) fn failed_items(&self, branch: Index) -> Vec<ItemIndex> {
+        match self.progress.get(usize::from(branch)).and_then(|it| it.items.as_deref()) {
+            Some(calls) if calls.stuck.is_empty() => calls.in_activity(Activity::Waiting).collect(),
+            Some(calls) => calls.stuck.iter().copied().collect(),
+            None => Vec::new(),
+        }
+    }
+}
+
 impl Known {
+    /// The call that the items of a branch get now.
+    fn item_verb(&self, branch: Index) -> Option<Verb> {
+        match self.decision {
+            None if self.plan.as_ref()?.reserves(branch) => Some(Verb::Try),
+            None => Some(Verb::Do),
+            Some(_) => finish::verb_after_decision(self, branch),
+        }
+    }
+
     /// The retry limits of a branch's calls if they must succeed now; `None` while a failure can
     /// still abort the run.
     fn required_call_limits(&self, branch: Index) -> Option<&Patience> {
@@ -196,11 +221,9 @@ impl Transition<'_> {
         self.progress_mut(known, branch).items.get_or_insert_default()
     }
 
-    /// Begins a round of a branch that has an item to call.
-    pub(crate) fn begin_round(&mut self, known: &Known, branch: Index) {
+    /// The live state for the calls that are due now. After a restart, it is made anew.
+    fn current_item_calls(&mut self, known: &Known, branch: Index) -> &mut ItemCalls {
         let progress = self.progress_mut(known, branch);
-        let is_reset = progress.calls() == 0 && progress.spent_ms == 0;
-        let spent_ms = progress.spent_ms;
         let inherited = if progress.may_be_done { known.items_at_once(branch) } else { 0 };
         let calls = progress
             .items
@@ -210,6 +233,31 @@ impl Transition<'_> {
             let settled = settled.map(|(item, _)| item).collect();
             **calls = ItemCalls { applies_decision: true, settled, ..ItemCalls::default() };
         }
+        calls
+    }
+
+    /// After a restart, opens the items of a paused branch again, so that they can be resolved.
+    pub(crate) fn restore_paused_items(&mut self, known: &Known, branch: Index) {
+        let paused = known.history(branch).map_or(&[][..], |history| &history.pause.items);
+        let Some((items, verb)) = known.items(branch).zip(known.item_verb(branch)) else { return };
+        if paused.is_empty() {
+            return;
+        }
+        let calls = self.current_item_calls(known, branch);
+        // An item beside them may be done too, and an abort undoes only the open ones.
+        while (calls.inherited > 0 || paused.iter().any(|item| !calls.open.contains_key(item)))
+            && calls.open_next(items, verb).is_some()
+        {}
+        calls.open.values_mut().for_each(|item| item.activity = Activity::Waiting);
+        calls.stuck = paused.iter().copied().filter(|item| calls.open.contains_key(item)).collect();
+    }
+
+    /// Begins a round of a branch that has an item to call.
+    pub(crate) fn begin_round(&mut self, known: &Known, branch: Index) {
+        let progress = self.progress_mut(known, branch);
+        let is_reset = progress.calls() == 0 && progress.spent_ms == 0;
+        let spent_ms = progress.spent_ms;
+        let calls = self.current_item_calls(known, branch);
         let waited_ms = spent_ms.saturating_sub(calls.spent_ms);
         for item in calls.open.values_mut() {
             item.activity = Activity::Idle;
@@ -224,13 +272,11 @@ impl Transition<'_> {
 
     /// Calls more items until `at_once` are under way. Ends the round if none is.
     fn call_next_items(&mut self, known: &Known, branch: Index) {
-        let (Some(items), Some(plan)) = (known.items(branch), &known.plan) else { return };
-        let verb = match (&known.decision, self.item_calls(known, branch).applies_decision) {
-            (None, _) => Some(if plan.reserves(branch) { Verb::Try } else { Verb::Do }),
-            (Some(_), true) => finish::verb_after_decision(known, branch),
-            // The run was aborted during this round.
-            (Some(_), false) => None,
-        };
+        let Some(items) = known.items(branch) else { return };
+        // Otherwise the run was aborted during this round.
+        let is_current =
+            known.decision.is_none() || self.item_calls(known, branch).applies_decision;
+        let verb = known.item_verb(branch).filter(|_| is_current);
         let at_once = known.items_at_once(branch);
         while let Some(verb) = verb
             && let Some(item) = self.item_calls(known, branch).next(items, verb, at_once)

@@ -14,7 +14,7 @@
 //! Nodes of 0.6.0 take `Paused` and `Resumed` only for `pausing_steps`, and only before the
 //! decision. So every other pause is a field of the record `Stuck`, which they ignore.
 
-use alloc::{format, string::String};
+use alloc::{format, string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
@@ -23,8 +23,8 @@ use crate::{
     limits::REASON_BYTES_MAX,
     plan::Kind,
     transaction::{
-        Activity, Fate, Index, Known, Live, Record, Tried, indices, state::record_parts::is_empty,
-        transition::Transition,
+        Activity, Fate, Index, ItemIndex, Known, Live, Record, Tried, indices,
+        state::record_parts::is_empty, transition::Transition,
     },
     vote::{JsonText, Refusal, Reply},
 };
@@ -43,6 +43,9 @@ pub struct PauseFacts {
     /// An output that later branches cannot use. After an abort, its undo gets it.
     #[serde(skip_serializing_if = "is_empty")]
     pub output: JsonText,
+    /// Of a list: the items that need an operator.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub items: Vec<ItemIndex>,
 }
 
 /// What a record `Stuck` says about a pause.
@@ -136,6 +139,7 @@ impl Known {
                 history.is_paused = false;
                 history.pause.is_at_fault = false;
                 history.pause.is_not_done = false;
+                history.pause.items.clear();
                 history.timeouts = 0;
                 *fate = Fate::Open;
             });
@@ -186,6 +190,7 @@ impl Transition<'_> {
     ) {
         let is_undecided = known.decision.is_none();
         facts.is_not_done = is_undecided && !self.progress_mut(known, branch).may_be_done;
+        facts.items = self.live.failed_items(branch);
         let can_abort_again = facts.is_not_done && known.is_past_no_return();
         self.wait_for_operator(known, branch, detail);
         let detail = String::from(detail);
@@ -245,6 +250,7 @@ impl Transition<'_> {
                 if !known.is_paused_without_effect(branch) {
                     self.progress_mut(known, branch).mark_may_arrive();
                 }
+                self.restore_paused_items(known, branch);
             }
         }
     }

@@ -64,18 +64,33 @@ def _identity(driver: Any) -> object:
     return getattr(driver, "pgconn", driver)
 
 
+def _has_connection(one: Enclosing, driver: Any) -> bool:
+    wanted = _identity(driver)
+    return any(_identity(own) is wanted for own in one.own_connections())
+
+
 def is_enclosed(driver: Any) -> bool:
     """Whether the connection is in the transaction of an enclosing block or step."""
-    wanted = _identity(driver)
-    return any(_identity(own) is wanted for one in enclosing() for own in one.own_connections())
+    return any(_has_connection(one, driver) for one in enclosing())
+
+
+def _escaped_by(driver: Any) -> list[Enclosing]:
+    """The blocks and steps that a write through this connection would escape."""
+    around = enclosing()
+    for at, one in enumerate(around):
+        if _has_connection(one, driver):
+            # A block commits by itself, so a retry of a step around it would write again.
+            return [outer for outer in around[:at] if one.is_block and not outer.is_block]
+    return around
 
 
 def check_statement(
     driver: Any, sql: str, address: Callable[[], object], *, is_mysql: bool
 ) -> None:
     """Raises before a write that would take effect whatever becomes of the transaction."""
-    if not is_enclosed(driver) and needs_commit(sql, is_mysql=is_mysql):
-        for one in reversed(enclosing()):
+    escaped = _escaped_by(driver)
+    if escaped and needs_commit(sql, is_mysql=is_mysql):
+        for one in reversed(escaped):
             one.before_other_write(address())
 
 

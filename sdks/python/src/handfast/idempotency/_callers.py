@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from .._http import Request
-from ._fingerprint import caller, of_user
+from ._fingerprint import OF_NOTHING, caller, of_user
 from ._rule import Rule
 
 # Cookies change between attempts, so only a rule that names them lets them count.
@@ -56,3 +56,13 @@ def caller_fields(rule: Rule, request: Request, user_id: str | None) -> dict[str
     if (former := caller(_FORMER_DEFAULT, request)) != current:
         fields["former_caller"] = former or ""
     return fields
+
+
+def guest_part(rule: Rule, fields: Mapping[str, str], *, is_look: bool = False) -> dict[str, str]:
+    """Requests without a caller share their keys, but must not get each other's responses.
+
+    So their cookies count for the fingerprint. As a caller, a changed cookie would run them again.
+    A look compares only the parts that it has, so it has this one also without cookies.
+    """
+    digest = fields.get("former_caller") or (OF_NOTHING if is_look else None)
+    return {"caller": digest} if digest and not ("caller" in fields or rule._is_for_nobody) else {}

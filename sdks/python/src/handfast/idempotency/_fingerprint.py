@@ -32,6 +32,9 @@ def _digest(data: bytes) -> str:
     return f"hf1-sha256:{text}"
 
 
+OF_NOTHING = _digest(b"")
+
+
 def sized(data: bytes) -> bytes:
     """Some bytes and their length, so that it is clear where they end."""
     return len(data).to_bytes(8, "little") + data

@@ -18,7 +18,7 @@ from .._link.lease_renewal import may_pass
 from .._link.node_calls import Link, escape, present, wait_millis
 from ..errors import BadRequest, HandfastError, ProblemError, Unknown
 from ._answers import accepted, refusal, replayed
-from ._callers import caller_fields, with_callers
+from ._callers import caller_fields, guest_part, with_callers
 from ._fingerprint import fingerprint, of_route
 from ._rule import Rule
 from ._run import KEEP_TRYING, Run, log
@@ -129,7 +129,7 @@ class Keys:
             return refusal(rule, "caller_missing", detail)
         parts, is_whole = fingerprint(rule, request)
         begin = present(
-            fingerprint=parts,
+            fingerprint=parts | guest_part(rule, who),
             **who,
             lease_ms=rule.lease_ms,
             retain_ms=rule.retain_ms,
@@ -177,7 +177,8 @@ class Keys:
         if rule.if_running != "accept":
             return _refuse(rule, "no_such_key")
         who = caller_fields(rule, head, await user_id(self._user, environ_or_scope))
-        look = present(fingerprint=of_route(method, path), look=True, **who)
+        parts = of_route(method, path) | guest_part(rule, who, is_look=True)
+        look = present(fingerprint=parts, look=True, **who)
         try:
             return replayed(rule, await self._ask(key, look))
         except (HandfastError, Unknown) as error:

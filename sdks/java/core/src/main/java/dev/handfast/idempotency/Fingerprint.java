@@ -36,16 +36,36 @@ record Fingerprint(Map<String, String> parts, boolean isOfWholeBody) {
   private static final Pattern BOUNDARY = Pattern.compile("(?i);\\s*boundary=([^;]*)");
 
   /** The parts that a poll has too. */
-  static Map<String, String> ofRoute(KeyRule rule, RequestHead head, String method, String path) {
+  private static Map<String, String> ofRoute(
+      KeyRule rule, RequestHead head, String method, String path) {
     Map<String, String> parts = new HashMap<>();
     parts.put("method", digest(raw(method)));
     parts.put("path", digest(raw(path)));
-    // Such users all count as one caller, but must not get each other's responses. The name is not
-    // made the caller, because a name that differs in a retry would then run the request again.
-    if (head.user() != null && !rule.caller.isEmpty() && callerOf(rule, head) == null) {
-      parts.put("user", digest(head.user().getBytes(UTF_8)));
+    // Guests all count as one caller, but must not get each other's responses. Their names and
+    // cookies are not made the caller, because one that differs in a retry would run it again.
+    if (isGuest(rule, head)) {
+      if (head.user() != null) {
+        parts.put("user", digest(head.user().getBytes(UTF_8)));
+      }
+      String cookies = formerCallerOf(head);
+      if (!cookies.isEmpty()) {
+        parts.put("caller", cookies);
+      }
     }
     return parts;
+  }
+
+  /** A look compares only the parts that it has, so it has a guest's also without cookies. */
+  static Map<String, String> ofLook(KeyRule rule, RequestHead head, String method, String path) {
+    Map<String, String> parts = ofRoute(rule, head, method, path);
+    if (isGuest(rule, head)) {
+      parts.putIfAbsent("caller", digest(new byte[0]));
+    }
+    return parts;
+  }
+
+  private static boolean isGuest(KeyRule rule, RequestHead head) {
+    return !rule.caller.isEmpty() && callerOf(rule, head) == null;
   }
 
   static Fingerprint of(KeyRule rule, RequestHead head, byte[] body) {

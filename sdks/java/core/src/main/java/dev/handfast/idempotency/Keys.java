@@ -169,7 +169,7 @@ final class Keys {
     if (!rule.acceptsIfRunning || key == null) {
       return refuse(rule, "no_such_key");
     }
-    Map<String, String> route = Fingerprint.ofRoute(rule, head, polled.group(2), polled.group(3));
+    Map<String, String> route = Fingerprint.ofLook(rule, head, polled.group(2), polled.group(3));
     Response response =
         askOrFailFast(
             key,
