@@ -129,7 +129,10 @@ async fn a_definition_is_compared_by_its_meaning_and_not_stored() {
 async fn a_taken_version_names_a_setting_that_only_one_definition_has() {
     let service = Service::start(|_| (200, Json::Null)).await;
     let world = World::new(&[("resources.svc.url", &service.url)]);
-    let step = |name| json!({ "name": name, "resource": "svc", "kind": "step", "do": "POST /a", "undo": "PUT /" });
+    let step = |name| {
+        json!({ "name": name, "resource": "svc", "kind": "step", "do": "POST /a",
+            "undo": "PUT /" })
+    };
     let mut timed = step("book");
     timed["retry"] = json!({ "call_ms": 60_000 });
     let timeout = "`branches.book.retry.call_ms`";

@@ -175,10 +175,12 @@ func TestAnUndoIsStuckIfItsStepsOutputCouldNotBeRecorded(t *testing.T) {
 		inWorkerAndOnRoute(t, func(
 			t *testing.T, saga *handfast.Saga[order], name string, serve func() logLines,
 		) {
+			// The node goes on trying after this test, also when another has dropped the barrier.
+			var isUndone atomic.Bool
 			handfast.ExternalStep(saga, postgres.Database, branch{Name: "card", Retry: once},
 				returning(output),
 				func(context.Context, *orderCall, *any) error {
-					t.Error("the undo has run without its output")
+					isUndone.Store(true)
 					return nil
 				})
 			handfast.ExternalStep(saga, postgres.Database, branch{Name: "ship"},
@@ -190,6 +192,7 @@ func TestAnUndoIsStuckIfItsStepsOutputCouldNotBeRecorded(t *testing.T) {
 			postgres.expect(t, name, "aborting")
 			shown := responseText(http.Get(node.URL + "/v1/transactions/" + name))
 			check(t, hasAll(shown, `"stuck"`, cause), shown)
+			check(t, !isUndone.Load(), "the undo has run without its output")
 		})
 	}
 }

@@ -68,8 +68,8 @@ impl CallerHeaders {
 }
 
 impl Identity {
-    /// Requests without a caller share their keys, but must not get each other's responses. So their
-    /// cookies count for the fingerprint. As a caller, a changed cookie would run them again.
+    /// Requests without a caller share their keys, but must not get each other's responses. So
+    /// their cookies count for the fingerprint. As a caller, a changed cookie would run them again.
     ///
     /// A look compares only the parts that it has, so it has this one also without cookies.
     pub(super) fn guest_part(&self, is_look: bool) -> Option<(String, String)> {

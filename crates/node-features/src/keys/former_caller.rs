@@ -108,8 +108,7 @@ impl Keys {
         // No key is stored under an invalid name.
         let former_name = checks::name(&former_scope, key).ok().filter(|_| former_scope != scope);
         let Some(former_name) = former_name else { return self.begin_in(scope, key, begin).await };
-        let members = self.0.context.ownership.members();
-        let elsewhere = members.filter(|members| !members.holding.holds(&former_name));
+        let elsewhere = self.0.context.ownership.members_unless_held(&former_name);
         let holder = To::holder_of(&former_name);
 
         let fingerprint = begin.fingerprint.clone();

@@ -59,7 +59,7 @@ pub(crate) struct RetriedRuns<'a> {
     /// The try that is looked at, from 1.
     pub number: usize,
     pub has_begun: bool,
-    /// After this time, the walk no longer waits for an open run. With it, a stuck run ends the wait.
+    /// If it is set, the walk waits for an open run only until then, and not for a stuck one.
     pub until: Option<Instant>,
     /// The run as it was when the walk settled.
     pub settled: Option<wire::TransactionView>,

@@ -154,7 +154,11 @@ async fn the_condition_of_a_resource_does_not_judge_a_marked_success() {
             ("resources.svc.url", &service.url),
             ("resources.svc.responses.done", r#"["body.ok"]"#),
         ]);
-        let stored = send(&world, ("PUT", "/v1/sagas/order"), order(), marks).await;
+        let mut order = order();
+        for branch in order["branches"].as_array_mut().unwrap() {
+            branch["undo"] = json!({ "call": branch["undo"], "responses": { "done": [200] } });
+        }
+        let stored = send(&world, ("PUT", "/v1/sagas/order"), order, marks).await;
         assert_eq!(stored.status, 200, "{}", stored.body);
         let answer = run(&world, "a", false).await.body;
         assert_eq!(answer["outcome"], "committed", "{answer}");

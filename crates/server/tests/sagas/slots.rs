@@ -115,7 +115,10 @@ async fn a_run_with_a_slot_waits_for_its_locks_and_starts_with_commits_keep_thei
 #[tokio::test(flavor = "multi_thread")]
 async fn callers_of_a_limited_saga_get_the_outcomes_of_their_runs() {
     let (world, service) = hall(&[]).await;
-    let step = |name| json!({ "name": name, "resource": "hall", "kind": "step", "do": "POST /", "undo": "PUT /" });
+    let step = |name| {
+        json!({ "name": name, "resource": "hall", "kind": "step", "do": "POST /",
+            "undo": "PUT /" })
+    };
     let saga = json!({ "name": "quick", "version": 1, "queue": { "concurrency": 1 },
         "branches": [step("first"), step("second")] });
     store(&world, &saga).await;

@@ -27,7 +27,8 @@ fn gid(call: &Json) -> &str {
 #[tokio::test]
 async fn a_concurrency_holds_over_all_workers_and_lets_undos_pass() {
     let world = World::new(&[]);
-    let options = json!({ "limit": { "concurrency": 2 }, "retry": { "attempts": 1 }, "on_exhausted": "abort" });
+    let options = json!({ "limit": { "concurrency": 2 }, "retry": { "attempts": 1 },
+        "on_exhausted": "abort" });
     store(&world, 1, options).await;
     let gids = ["a", "b", "c", "d", "e"];
     for gid in gids {

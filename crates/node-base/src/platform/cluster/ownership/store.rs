@@ -67,6 +67,11 @@ impl Ownership {
         self.1.as_ref()?.members.as_ref()
     }
 
+    /// The other nodes, if one of them holds this name.
+    pub fn members_unless_held(&self, name: &str) -> Option<&Members> {
+        self.members().filter(|members| !members.holding.holds(name))
+    }
+
     #[doc(hidden)]
     pub fn role(&self) -> ClusterRole<'_> {
         match self.members() {

@@ -1,19 +1,17 @@
 package dev.handfast.spring;
 
-import static org.springframework.transaction.support.TransactionSynchronizationManager.getCurrentTransactionName;
-import static org.springframework.transaction.support.TransactionSynchronizationManager.getResourceMap;
-import static org.springframework.transaction.support.TransactionSynchronizationManager.isCurrentTransactionReadOnly;
-
 import dev.handfast.internal.Framework;
 import java.util.List;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Shows the client the transactions of Spring's own managers. */
 final class SpringsManagers implements Framework {
   @Override
   public boolean isInTransaction() {
+    String name = TransactionSynchronizationManager.getCurrentTransactionName();
     return SpringTransactions.isInOpenTransaction()
-        && !isCurrentTransactionReadOnly()
-        && !PlainPool.TRANSACTION_NAME.equals(getCurrentTransactionName());
+        && !TransactionSynchronizationManager.isCurrentTransactionReadOnly()
+        && !PlainPool.TRANSACTION_NAME.equals(name);
   }
 
   @Override
@@ -23,6 +21,6 @@ final class SpringsManagers implements Framework {
 
   @Override
   public Runnable suspend() {
-    return Suspension.of(List.copyOf(getResourceMap().keySet()));
+    return Suspension.of(List.copyOf(TransactionSynchronizationManager.getResourceMap().keySet()));
   }
 }
