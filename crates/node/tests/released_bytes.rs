@@ -82,7 +82,7 @@ async fn definitions_and_fingerprints_are_those_of_the_release() {
         let document = storage.documents(Collection::Sagas).get(&format!("{name}.1.json"));
         let document = String::from_utf8(document.expect("it is read").expect("it is stored"));
         // The release ignores this field.
-        let document = document.expect("it is text").replace(",\n  \"has_uuid_keys\": true", "");
+        let document = document.expect("it is text").replace(",\n  \"has_uuid_keys\": false", "");
         let (stored, rest) = document.split_once("\"findings\"").expect("it has findings");
         let labels = rest.split_once("\"labels\"").unwrap_or_default().1;
         let digest = Sha256::digest([&*returned, stored, labels].concat());

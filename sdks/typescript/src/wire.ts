@@ -2696,7 +2696,8 @@ export type Resolve = {
   outcome: Outcome;
   /**
    * The output of a step that is declared done before the decision, in at most 64 KiB. It is
-   * needed if a later branch uses that output.
+   * needed if a later branch uses that output. It also replaces the output of a step that is
+   * done, while a paused branch or the step's stuck compensation uses it.
    */
   output?: RawJson;
   /** Why; kept with the transaction. */
