@@ -78,6 +78,7 @@ class Health:
             send("POST", "transactions", {"gid": gid, "branches": [delivery]})
 
         step = STEP | {"resource": "till", "undo": "PUT /undo", "retry": {"within_ms": 500}}
+        step["on_exhausted"] = "abort"
         send("PUT", "sagas/pay", {"name": "pay", "version": 1, "branches": [step]})
         for number in range(7):
             if number == 3:
