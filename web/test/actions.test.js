@@ -50,7 +50,9 @@ it("resolve shows its warning, and needs a choice and a reason", async (tab) => 
 });
 
 it("an edit keeps headers and digits, or says that it does not", async (tab) => {
-  const { stage, page, sees, axe } = tab;
+  const { stage, page, sees, axe, allow } = tab;
+  // The dry run refuses a number with too many digits.
+  allow(/status of 422/);
   const call = { call: "POST /old", headers: { "x-tenant": "7" }, body: { id: "BIG", to: MARKUP } };
   await stuckDelivery(stage, "edited", { do: call });
   const dialog = await begin(tab, "/transactions/edited", "Edit");
