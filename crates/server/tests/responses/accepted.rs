@@ -25,7 +25,9 @@ async fn begin(call: &'static str, body: Json, branches: Json) -> (World, Servic
     let world = World::new(&[("resources.svc.url", &service.url), ("test_clock", "true")]);
     let run = json!({ "gid": "g", "wait": "none", "deadline": "7d", "branches": branches });
     let begun = world.post("/v1/transactions", run).await;
-    assert!(begun.status.is_success(), "{}", begun.body);
+    // A run that has aborted before its start is answered is shown in the problem.
+    let has_aborted = begun.body["transaction"]["outcome"] == "aborted";
+    assert!(begun.status.is_success() || has_aborted, "{}", begun.body);
     (world, service)
 }
 

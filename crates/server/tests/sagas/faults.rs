@@ -44,7 +44,9 @@ pub(super) async fn start(world: &World, name: &str, second: Json, more: &Json) 
     assert_eq!(stored.status, 200, "{}", stored.body);
     let run = json!({ "gid": name, "wait": "none" });
     let begun = world.post(&format!("/v1/sagas/{name}:run"), run).await;
-    assert!(begun.status.is_success(), "{}", begun.body);
+    // A run that has aborted before its start is answered is shown in the problem.
+    let has_aborted = begun.body["transaction"]["outcome"] == "aborted";
+    assert!(begun.status.is_success() || has_aborted, "{}", begun.body);
 }
 
 pub(super) async fn advance(world: &World, ms: u64) {
