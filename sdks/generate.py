@@ -4,9 +4,9 @@
 import argparse
 import sys
 
-from generator import ROOT, go_types, java_keys, python_types, sql, typescript_types
+from generator import ROOT, go_types, java_keys, limits, python_types, sql, typescript_types
 
-JOBS = (sql, go_types, java_keys, python_types, typescript_types)
+JOBS = (sql, go_types, java_keys, limits, python_types, typescript_types)
 
 
 def main() -> int:
