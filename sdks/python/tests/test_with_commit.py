@@ -138,7 +138,7 @@ async def test_requests_commit_and_roll_back_with_the_transaction(shop, recorder
 async def test_options_have_the_names_that_the_node_reads(shop):
     served = Saga("served", version=2, resource="shop", prefix="/sagas")
     options = {"order_key": "{{k}}", "retry": {"within": 60}, "responses": {"done": [409]}}
-    until = datetime(2030, 1, 1, tzinfo=UTC)
+    until = datetime(2020, 1, 1, tzinfo=UTC)
     async with shop.transaction():
         await done(shop.outbox.start_saga(served, gid="a", labels={"who": "{{x}}", "no": None}))
         await done(shop.outbox.start_saga("named", {"n": 1}, "b", version=4, delay="10m"))
@@ -153,7 +153,7 @@ async def test_options_have_the_names_that_the_node_reads(shop):
             "gid": "c",
             "message": {"type": "Paid", "data": 1},
             "order_key": "{{k}}",
-            "until": "2030-01-01T00:00:00+00:00",
+            "until": "2020-01-01T00:00:00+00:00",
             "retry": {"within_ms": 60_000},
             "responses": {"done": [409]},
         },
@@ -175,14 +175,15 @@ async def test_a_bad_request_is_refused_before_the_insert(shop):
         (ValueError, "258 bytes", lambda: start("s", labels={"a": "é" * 129})),
         (ValueError, "9 labels", lambda: start("s", labels=dict.fromkeys("abcdefghi", "x"))),
         (ValueError, "`delay`", lambda: start("s", delay="soon")),
-        (ValueError, "1048576", lambda: start("s", {"text": "é" * 2**19})),
+        (ValueError, "524288", lambda: start("s", {"text": "é" * 2**18})),
+        (ValueError, "1048576", lambda: deliver("r", "T", "é" * 2**19)),
         (ValueError, "surrogate", lambda: shop.outbox.signal("g", "paid", "\ud800")),
         (ValueError, "signal's name", lambda: shop.outbox.signal("g", "is paid")),
         (ValueError, "`until`", lambda: deliver("r", "T", until="tomorrow")),
         (
             ValueError,
             "or `until`",
-            lambda: deliver("r", "T", delay=1, until="2030-01-01T00:00:00Z"),
+            lambda: deliver("r", "T", delay=1, until="2020-01-01T00:00:00Z"),
         ),
         (TypeError, "`bodi`", lambda: deliver("r", {"call": "POST /x", "bodi": 1})),
         (TypeError, "`tries`", lambda: deliver("r", "T", retry={"tries": 1})),
@@ -204,7 +205,10 @@ async def test_a_session_is_flushed_before_the_insert(shop):
     sa.event.listen(engine, "before_cursor_execute", lambda *one: statements.append(one[2]))
     shop.db.add(Item(name="first"))
     await done(shop.outbox.cancel("g"))
-    assert [one.split()[2] for one in statements] == ["item", "handfast_outbox"]
+    assert [one.partition("INSERT INTO ")[2].split()[0] for one in statements] == [
+        "item",
+        "handfast_outbox",
+    ]
 
 
 @both("session")
@@ -253,9 +257,10 @@ async def test_a_missing_table_gives_the_drivers_error_with_the_cure(shop):
 @pytest.mark.parametrize(("threshold", "prepared"), [(None, 0), (5, 1)])
 async def test_psycopg_prepares_as_for_the_applications_own_statements(shop, threshold, prepared):
     shop.db.prepare_threshold = threshold
+    shop.db.execute("INSERT INTO item VALUES ('order')")
     for _ in range(7):
         shop.outbox.cancel("g")
-    names = "SELECT name FROM pg_prepared_statements WHERE statement LIKE 'INSERT INTO handfast%'"
+    names = "SELECT name FROM pg_prepared_statements WHERE statement LIKE '%INTO handfast%'"
     assert len(shop.db.execute(names).fetchall()) == prepared
 
 

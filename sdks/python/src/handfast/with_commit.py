@@ -44,7 +44,7 @@ class _Base:
 
     async def _insert(self, request: str) -> None:
         # A scoped session or an alias stands for another connection in each thread.
-        await table.insert(table.adapt_for_outbox(self._db), request)
+        await table.add_row(table.adapt_for_outbox(self._db), request)
 
 
 class WithCommit(_Base):

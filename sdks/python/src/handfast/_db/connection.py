@@ -13,7 +13,6 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequen
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
 from typing import Any, NamedTuple
 
-from . import autocommit
 from .session_events import only_for_work
 from .sql import BARRIER
 
@@ -25,6 +24,7 @@ _DRIVERS = {
     "sqlite3": "sqlite",
 }
 _VENDORS = {"postgresql": "postgres", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
+IN_TRANSACTION = 1  # A flag of MySQL's protocol.
 _PARAMETER = re.compile(r"\$\d+|\?")
 ENDS_EARLY = (
     "the work commits together with the record that it is done: "
@@ -102,6 +102,11 @@ class Db:
             self.style = "qmark"
 
     @property
+    def libraries(self) -> frozenset[str]:
+        """The packages that define the connection's class and its bases."""
+        return _libraries(self.connection)
+
+    @property
     def is_async(self) -> bool:
         return inspect.iscoroutinefunction(self.connection.commit)
 
@@ -115,8 +120,11 @@ class Db:
     def _styled(self, text: str) -> str:
         return text if self.style in ("qmark", "numeric_dollar") else _with_percent_signs(text)
 
+    def _cursor(self) -> Any:
+        return self.connection.cursor()
+
     async def _execute(self, text: str, params: tuple[object, ...]) -> Result:
-        cursor = self.connection.cursor()
+        cursor = self._cursor()
         try:
             await resolved(cursor.execute(text, params) if params else cursor.execute(text))
             rows = await resolved(cursor.fetchall()) if cursor.description else []
@@ -137,13 +145,6 @@ class Db:
     async def driver(self) -> Any:
         """The driver's own connection, beneath any library."""
         return self.connection
-
-    async def commits_each_statement(self) -> bool:
-        """Whether it is certain that the next statement would be part of no transaction."""
-        return autocommit.is_certain(await self.driver())
-
-    async def flush(self) -> None:
-        """Sends the changes that an ORM holds back."""
 
     async def require_transaction(self) -> None:
         if not await self.in_transaction():
@@ -200,7 +201,7 @@ def _in_transaction(driver: Any) -> bool:
     if hasattr(getattr(driver, "info", None), "transaction_status"):
         return bool(driver.info.transaction_status)
     if hasattr(driver, "server_status"):
-        return not driver.get_autocommit() or bool(driver.server_status & autocommit.IN_TRANSACTION)
+        return not driver.get_autocommit() or bool(driver.server_status & IN_TRANSACTION)
     return not (hasattr(driver, "get_autocommit") and driver.get_autocommit())
 
 
@@ -217,9 +218,6 @@ class _Django(Db):
 
     async def driver(self) -> Any:
         return self.connection.connection
-
-    async def commits_each_statement(self) -> bool:
-        return not await self.in_transaction()
 
     async def for_hooks(self) -> tuple[Db, str]:
         return self, self.connection.ops.quote_name(self.connection.savepoint_ids[-1])
@@ -264,26 +262,9 @@ class _Alchemy(Db):
     async def in_transaction(self) -> bool:
         return _in_transaction(await self.driver())
 
-    async def _pooled(self) -> Any:
-        core = await self._core()
-        return getattr(core, "sync_connection", core).connection
-
     async def driver(self) -> Any:
-        return (await self._pooled()).driver_connection
-
-    async def commits_each_statement(self) -> bool:
-        pooled = await self._pooled()
-        driver = pooled.driver_connection
-        if hasattr(driver, "is_in_transaction"):
-            # asyncpg has no such mode. SQLAlchemy's adapter begins its transactions.
-            return bool(pooled.dbapi_connection.autocommit) and not driver.is_in_transaction()
-        return autocommit.is_certain(driver)
-
-    async def flush(self) -> None:
-        session = getattr(self.connection, "sync_session", self.connection)
-        # A listener of a flush cannot begin another.
-        if self._is_session and not session._flushing:
-            await resolved(self.connection.flush())
+        core = await self._core()
+        return getattr(core, "sync_connection", core).connection.driver_connection
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:

@@ -20,6 +20,8 @@ _INTERRUPTS_AND_XA_ERRORS = (1317, 1399, 1400, 1440, 1969)
 _UNDEFINED_FUNCTION = "42883"
 _UNDEFINED_TABLE = ("42P01", 1146)
 _MISSING_RIGHT = ("42501", 1044, 1142)
+_MYSQL_NULL_REFUSED = 1048
+_MYSQL_MISSING_SAVEPOINT = 1305
 
 
 def is_of_a_database(error: BaseException) -> bool:
@@ -67,6 +69,16 @@ def may_leave_mysql_timeouts(error: BaseException) -> bool:
 def needs_full_begin(error: BaseException) -> bool:
     """Whether MariaDB has refused a lease's `quick_begin`, without any effect."""
     return any(_has_code(one, (1231, 1243)) for one in _causes(error))
+
+
+def is_null_refused(error: BaseException) -> bool:
+    """Whether MariaDB or MySQL has refused NULL for a column."""
+    return any(_has_code(one, (_MYSQL_NULL_REFUSED,)) for one in _causes(error))
+
+
+def is_missing_savepoint(error: BaseException) -> bool:
+    """Whether MariaDB or MySQL does not know the savepoint that a statement names."""
+    return any(_has_code(one, (_MYSQL_MISSING_SAVEPOINT,)) for one in _causes(error))
 
 
 def explain_failed_begin(error: BaseException, resource: str) -> None:

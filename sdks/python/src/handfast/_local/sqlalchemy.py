@@ -20,8 +20,7 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, scoped_session
 
 from .. import wire
-from .._db.autocommit import IN_TRANSACTION
-from .._db.connection import _in_transaction, bind_of
+from .._db.connection import IN_TRANSACTION, _in_transaction, bind_of
 from .._db.session_events import replaced
 from . import session_hooks
 from .connection_settings import Settings, read_settings, restore_settings

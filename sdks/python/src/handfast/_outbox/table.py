@@ -7,11 +7,9 @@ from typing import Any
 
 from .._db.connection import Db, adapt
 from .._db.driver_errors import explain_missing_outbox
+from .insert import insert
+from .psycopg import SameTransaction
 
-_INSERT = {
-    "postgres": "INSERT INTO handfast_outbox (request) VALUES ($1)",
-    "mysql": "INSERT INTO handfast_outbox (request) VALUES (?)",
-}
 _SELECT = "SELECT request FROM handfast_outbox ORDER BY number"
 
 
@@ -29,24 +27,22 @@ def adapt_for_outbox(connection: Any) -> Db:
             "a session or connection of SQLAlchemy, a connection or alias of Django, or a "
             "connection of psycopg, PyMySQL or mysqlclient, to PostgreSQL, MariaDB or MySQL"
         ) from error
-    if db.dialect not in _INSERT:
+    if db.dialect == "sqlite":
         raise TypeError("the node drains no outbox table in SQLite: use PostgreSQL or MySQL")
     return db
 
 
-async def insert(db: Db, request: str) -> None:
-    if await db.commits_each_statement():
-        raise RuntimeError(
-            "the connection commits each statement by itself, so the request would not wait for "
-            "your commit: begin a transaction first"
-        )
-    # Rows are taken in the order of their numbers, so the number must follow the row locks.
-    await db.flush()
-    try:
-        await db.run([_INSERT[db.dialect]], request)
-    except Exception as error:
-        explain_missing_outbox(error)
-        raise
+async def add_row(db: Db, request: str) -> None:
+    """Inserts in the transaction that is open on `db` now, or raises."""
+    if "sqlalchemy" not in db.libraries:
+        await insert(SameTransaction(db.connection) if "psycopg" in db.libraries else db, request)
+        return
+    from .sqlalchemy import insert_through
+
+    if db.is_async:
+        await db.connection.run_sync(insert_through, request)
+    else:
+        insert_through(db.connection, request)
 
 
 async def select(db: Db) -> list[str]:
