@@ -9,7 +9,7 @@ import { readOutbox } from "handfast/testing";
 import mysql from "mysql2";
 
 import { openPrisma8 } from "./prisma-8/client.js";
-import { mariadb, onEachDatabase, openDrizzle, openPrisma, openTypeorm } from "./support.js";
+import { gate, mariadb, onEachDatabase, openDrizzle, openPrisma, openTypeorm } from "./support.js";
 
 const TEXT = "it's \\' \"? $1 :a {{b}} \0 é 😀";
 const fail = () => assert.fail("no credit");
@@ -110,7 +110,70 @@ onEachDatabase((stage) => {
       await stage.run(inBlock);
       assert.deepEqual(await readOutbox(orm), requests("b", "a", "joined", "main"));
     });
+
+    test(`${name}: no request outlives the failure of another task`, async (t) => {
+      const { orm, nested, close } = await open(stage);
+      t.after(close);
+      await outboxTable.createTable(stage.db.pool);
+      const besideFailure = async (work) => {
+        let task;
+        const failing = nested(orm, (db) =>
+          Promise.all([(task = work(db)), (async () => fail())()]),
+        );
+        await assert.rejects(failing, /no credit/);
+        return task;
+      };
+      await assert.rejects(besideFailure((db) => readOutbox(db).then(() => cancel(db, "late"))));
+      // Each library takes its own number of microtasks to send the rollback.
+      for (let microtasks = 0; microtasks < 40; microtasks += 1) {
+        await besideFailure(async (db) => {
+          for (let left = microtasks; left > 0; left -= 1) await null;
+          await cancel(db, `after-${microtasks}`).catch(() => undefined);
+        });
+      }
+      await nested(orm, (db) => Promise.all(["a", "a", "a"].map((gid) => cancel(db, gid))));
+      assert.deepEqual(await readOutbox(orm), requests("a", "a", "a"));
+    });
   }
+
+  test("a task of a failed transaction does not insert into the connection's next one", async () => {
+    const { pool } = stage.db;
+    await outboxTable.createTable(pool);
+    const { open, opened } = gate();
+    let task;
+    const failing = localTransaction(pool, async (db) => {
+      task = opened.then(() => cancel(db, "late"));
+      fail();
+    });
+    await assert.rejects(failing, /no credit/);
+    await localTransaction(pool, async (db) => {
+      await cancel(db, "next");
+      open();
+      await assert.rejects(task, /has rolled back/);
+    });
+    assert.deepEqual(await readOutbox(pool), requests("next"));
+  });
+
+  test("a connection whose driver keeps no state is refused without a transaction", async (t) => {
+    const { pool } = stage.db;
+    await outboxTable.createTable(pool);
+    const db = await (pool.getConnection?.() ?? pool.connect());
+    t.after(() => db.release());
+    // As in older versions of the drivers.
+    const methods = ["query", "execute", "beginTransaction", "escapeLiteral"];
+    const old = Object.fromEntries(
+      methods.filter((name) => name in db).map((name) => [name, db[name].bind(db)]),
+    );
+    await assert.rejects(cancel(old, "alone"), /needs an open transaction/);
+    await db.query("BEGIN");
+    await Promise.all([cancel(old, "begun"), cancel(old, "begun")]);
+    await db.query("COMMIT");
+    await db.query("BEGIN");
+    const rollback = db.query("ROLLBACK");
+    await assert.rejects(cancel(old, "late"), /needs an open transaction/);
+    await rollback;
+    assert.deepEqual(await readOutbox(pool), requests("begun", "begun"));
+  });
 
   test("a connection is refused until it has begun a transaction", async (t) => {
     await outboxTable.createTable(stage.db.pool);
@@ -127,6 +190,17 @@ onEachDatabase((stage) => {
   });
 
   if (stage.dialect === "postgres") return;
+
+  test("a transaction that an error has ended is refused", async (t) => {
+    await outboxTable.createTable(stage.db.pool);
+    const db = await stage.db.pool.getConnection();
+    t.after(() => db.release());
+    await db.query("BEGIN");
+    // An error has no status, so the driver keeps the last one, as after a deadlock.
+    await assert.rejects(db.query("CREATE TABLE item (id integer)"));
+    await assert.rejects(cancel(db, "alone"), /needs an open transaction/);
+    assert.deepEqual(await readOutbox(db), []);
+  });
 
   test("the settings of a session do not change a request", async (t) => {
     await outboxTable.createTable(stage.db.pool);

@@ -1,5 +1,7 @@
 /** Local transactions on node-postgres and mysql2. Neither library is imported. */
 
+import { AsyncLocalStorage } from "node:async_hooks";
+
 import type { DriverConnection } from "./session/drivers/driver.js";
 import { MariadbConnection } from "./session/drivers/mariadb.js";
 import { Mysql2Connection } from "./session/drivers/mysql2.js";
@@ -185,6 +187,15 @@ export async function commit(db: Connection): Promise<void> {
   }
 }
 
+/** The innermost {@link localTransaction} that has begun the running code. */
+const localTransactions = new AsyncLocalStorage<{ db: object; hasFailed: boolean }>();
+
+/** Whether the running code is a task that has outlived its failed transaction on `db`. */
+export function isRolledBack(db: object): boolean {
+  const own = localTransactions.getStore();
+  return own?.db === db && own.hasFailed;
+}
+
 /**
  * Runs `work` in a local transaction, which commits unless `work` throws. In a block that has
  * joined the pool, it is a savepoint of the block's transaction.
@@ -193,7 +204,15 @@ export function localTransaction<P extends Pool, T>(
   pool: P,
   work: (db: ConnectionOf<P>) => Promise<T>,
 ): Promise<T> {
-  return transactionAt(undefined, pool, work);
+  return transactionAt(undefined, pool, async (db) => {
+    const own = { db, hasFailed: false };
+    try {
+      return await localTransactions.run(own, work, db);
+    } catch (error) {
+      own.hasFailed = true;
+      throw error;
+    }
+  });
 }
 
 function transactionAt<P extends Pool, T>(

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import type pg from "pg";
+import pg from "pg";
 import { z } from "zod";
 
 import {
@@ -15,6 +15,7 @@ import {
   saga,
   template,
 } from "../src/index.js";
+import * as limits from "../src/limits.js";
 import { readOutbox, startNode } from "../src/testing.js";
 import { steps } from "../src/web.js";
 import { type TestDatabase, needsPostgres, newPostgres } from "./support/databases.js";
@@ -24,6 +25,16 @@ const booking = saga("booking", { version: 3, input: Booking }).external("hold",
   do: ({ input }) => input.count,
 });
 const offline = new Handfast("http://127.0.0.1:1", { fetch: () => assert.fail("a request") });
+
+/** An object with this many bytes in UTF-8, and more with escapes. */
+const ofSize = (bytes: number) => ({ a: "é".repeat(100) + "x".repeat(bytes - 208) });
+
+function ofDepth(depth: number): Record<string, unknown> {
+  // Brackets in a text do not count.
+  let value: Record<string, unknown> = { a: '\\"[{'.repeat(200) };
+  for (let level = 1; level < depth; level += 1) value = { a: value };
+  return value;
+}
 
 describe("withCommit", needsPostgres, () => {
   let db: TestDatabase<pg.Pool>;
@@ -105,7 +116,15 @@ describe("withCommit", needsPostgres, () => {
         [start({ gid: filled }), /no templates/],
         [start({ input: { a: filled } }), /no template/],
         [start({ input: [1] }), /must be an object/],
-        [start({ input: { a: "é".repeat(524_288) } }), /at most 1048576/],
+        [start({ input: { a: "é".repeat(262_144) } }), /at most 524288/],
+        [deliver({ do: { call: "POST /a", body: "é".repeat(524_288) } }), /at most 1048576/],
+        [start({ input: ofDepth(200) }), /nested/],
+        [() => outbox.signal("a", "paid", ofDepth(200)), /nested/],
+        [deliver({ do: { call: "POST /a", body: ofDepth(200) } }), /nested/],
+        [deliver({ until: new Date(Date.now() + 367 * 86_400_000).toISOString() }), /366 days/],
+        [deliver({ until: "tomorrow" }), /`until` is no time/],
+        [deliver({ until: "2020-02-30T00:00:00Z" }), /`until` is no time/],
+        [() => outbox.cancel("a", { reason: "\ud800" }), /surrogate/],
         [start({ lables: {} }), /write `labels`/],
         [start({ labels: nine }), /at most 8/],
         [start({ labels: { a: "é".repeat(129) } }), /at most 256 bytes/],
@@ -121,7 +140,7 @@ describe("withCommit", needsPostgres, () => {
         [deliver({ do: filled }), /template/],
         [deliver({ retry: { atempts: 1 } }), /write `attempts`/],
         [deliver({ order_key: "a\n" }), /`order_key`/],
-        [deliver({ delay: "1s", until: "2030-01-01T00:00:00Z" }), /keep one/],
+        [deliver({ delay: "1s", until: "2020-01-01T00:00:00Z" }), /keep one/],
       ];
       for (const [mistake, message] of mistakes) await assert.rejects(mistake, message);
       await outbox.cancel("a");
@@ -130,6 +149,75 @@ describe("withCommit", needsPostgres, () => {
     for (const other of [undefined, {}, { query() {} }]) {
       assert.throws(() => offline.withCommit(other as never), /give a connection of `pg`/);
     }
+  });
+
+  test("each limit of the node is exact", async () => {
+    const empty = '{"deliver":"r","message":{"type":"T","data":"\\u00e9"}}'.length;
+    type Call = (outbox: WithCommit, size: number) => Promise<unknown>;
+    const send = (outbox: WithCommit, fields: object) =>
+      outbox.deliver("r", { message: { type: "T", ...fields } });
+    const cases: [number, RegExp, Call][] = [
+      [limits.INPUT_BYTES_MAX, /`input`/, (to, n) => to.startSaga("s", { input: ofSize(n) })],
+      [limits.SIGNAL_DATA_BYTES_MAX, /`data`/, (to, n) => to.signal("g", "paid", ofSize(n))],
+      [limits.DEPTH_MAX, /nested/, (to, n) => to.startSaga("s", { input: ofDepth(n - 1) })],
+      [limits.DEPTH_MAX, /nested/, (to, n) => send(to, { data: ofDepth(n - 2) })],
+      [limits.DELAY_MS_MAX, /`delay`/, (to, n) => to.startSaga("s", { delay_ms: n })],
+      [
+        limits.DELAY_MS_MAX,
+        /`delay`/,
+        (to, n) => to.deliver("r", { do: "PUT /", delay: `${n}ms` }),
+      ],
+      [limits.KEY_BYTES_MAX, /`message.type`/, (to, n) => send(to, { type: "T".repeat(n) })],
+      [limits.KEY_BYTES_MAX, /`message.subject`/, (to, n) => send(to, { subject: "s".repeat(n) })],
+      [limits.NAME_BYTES_MAX, /name of the signal/, (to, n) => to.signal("g", "s".repeat(n))],
+      [
+        limits.REQUEST_BYTES_MAX,
+        /the request/,
+        (to, n) => send(to, { data: "é" + "x".repeat(n - empty) }),
+      ],
+    ];
+    const requests = await written(async (outbox) => {
+      for (const [limit, field, call] of cases) {
+        await call(outbox, limit);
+        await assert.rejects(call(outbox, limit + 1), field);
+      }
+    });
+    assert.equal(requests.length, cases.length);
+  });
+
+  test("a long reason is shortened between characters", async () => {
+    const start = "x".repeat(limits.REASON_BYTES_MAX - 4);
+    const requests = await written(async (outbox) => {
+      for (const reason of [`${start}🦁`, `x${start}🦁`, `${start}🦁`.repeat(2000)]) {
+        await outbox.cancel("g", { reason });
+      }
+    });
+    const reasons = [`${start}🦁`, `x${start}`, `${start}🦁`];
+    assert.deepEqual(
+      requests,
+      reasons.map((reason) => ({ cancel: "g", reason })),
+    );
+  });
+
+  test("text is unchanged in a database without UTF-8", async (t) => {
+    const url = new URL(`${db.url}_latin1`);
+    const name = url.pathname.slice(1);
+    await db.rows(`CREATE DATABASE ${name} ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0`);
+    const pool = new pg.Pool({ connectionString: url.href });
+    t.after(() => pool.end().then(() => db.rows(`DROP DATABASE ${name} WITH (FORCE)`)));
+    await outboxTable.createTable(pool);
+    const data = "Zoë Łoś 🦁 \\u00e9";
+    await localTransaction(pool, (one) => offline.withCommit(one).signal("g", "paid", data));
+    assert.deepEqual(await readOutbox(pool), [{ signal: "paid", gid: "g", data }]);
+  });
+
+  test("a transaction that has written needs one statement", async (t) => {
+    await written(async (outbox) => {
+      await outbox.cancel("first");
+      const query = t.mock.method(pg.Client.prototype, "query");
+      await outbox.cancel("second");
+      assert.equal(query.mock.callCount(), 1);
+    });
   });
 
   test("a BEGIN that is still on its way counts", async (t) => {

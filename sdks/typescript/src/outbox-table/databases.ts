@@ -1,13 +1,11 @@
 /** Runs the outbox table's statements on an application's connection or ORM. None is imported. */
 
-import { type Dialect, dialectOf, execute, requireTransaction } from "../database.js";
+import { type Dialect, dialectOf, execute, isRolledBack } from "../database.js";
 import { Block } from "../session/block.js";
-import { SERVER_STATUS_IN_TRANS } from "../session/drivers/driver.js";
 import { isJoinResult, targetOf } from "../session/joinable.js";
 import { drizzle } from "../session/orms/drizzle.js";
 import { currentScope } from "../session/scope.js";
 
-const SERVER_STATUS_AUTOCOMMIT = 2;
 const SUBJECT = "`withCommit`";
 const UNSUPPORTED =
   "this object cannot reach the outbox table: give a connection of `pg`, `mysql2` or `mariadb`, " +
@@ -16,6 +14,9 @@ const NO_TRANSACTION =
   `${SUBJECT} needs an open transaction, and a pool or an ORM's main object would commit the ` +
   "request by itself: pass the connection after BEGIN, or the object that the ORM's transaction " +
   "gives to its callback";
+const ROLLED_BACK =
+  `${SUBJECT} needs an open transaction, and this \`localTransaction\` has rolled back: let all ` +
+  "its tasks end inside it, as `Promise.allSettled` does";
 /** By the names that TypeORM and Prisma give to the databases. */
 const DIALECTS: Partial<Record<string, Dialect>> = {
   postgres: "postgres",
@@ -34,26 +35,28 @@ export type DatabaseHandle =
 /** One interface for all kinds of {@link DatabaseHandle}. */
 export interface Executor {
   readonly dialect: Dialect;
-  /** @throws TypeError only if it is certain that a statement would commit by itself. */
-  refuseAutocommit(): Promise<void> | undefined;
+  /** @throws TypeError if the handle does not stand for the caller's transaction. */
+  refuseWrongHandle(): Promise<void> | undefined;
+  /** The driver's connection, unless a pool or an ORM keeps its statements in a transaction. */
+  connection?(): Promise<DriverObject | undefined> | DriverObject | undefined;
   /** Runs a statement with one parameter. */
   write(sql: string, value: string): PromiseLike<unknown>;
-  /** Runs a query for the one column `request`, and returns its values. */
-  read(sql: string): Promise<unknown[]>;
+  /** Runs a query for the one column `value`, and returns its values. */
+  read(sql: string, values: string[]): Promise<unknown[]>;
 }
 
-interface DriverObject {
+/** A connection or pool of any driver. */
+export interface DriverObject {
   query(sql: string, values?: unknown[]): Promise<unknown>;
   /** Of mysql2's objects with callbacks. */
   promise?(): DriverObject;
-  getTransactionStatus?(): string | null;
   /** Of `mariadb`. */
-  info?: { status: number };
+  info?: { isMariaDB(): boolean };
   /** Of `mysql2/promise`. */
-  connection?: { serverStatus?: number };
+  connection?: { _handshakePacket?: { serverVersion?: string } | null };
 }
 
-type Rows = { request: unknown }[];
+type Rows = { value: unknown }[];
 
 interface DataSource {
   options: { type: string };
@@ -64,7 +67,7 @@ interface EntityManager {
   dataSource?: DataSource;
   /** The name of `dataSource` in TypeORM 0.3. */
   connection: DataSource;
-  queryRunner?: { isTransactionActive: boolean; connect(): Promise<DriverObject> };
+  queryRunner?: { isReleased: boolean; connect(): Promise<DriverObject> };
   query(sql: string, values?: unknown[]): Promise<Rows>;
 }
 
@@ -73,7 +76,7 @@ interface PrismaClient {
   /** A transaction lacks it. */
   $connect?: unknown;
   $executeRawUnsafe(sql: string, value: string): PromiseLike<unknown>;
-  $queryRawUnsafe(sql: string): PromiseLike<Rows>;
+  $queryRawUnsafe(sql: string, ...values: string[]): PromiseLike<Rows>;
 }
 
 interface Prisma8Statement {
@@ -122,13 +125,6 @@ function withPromises(db: DriverObject): DriverObject {
   return db.promise?.() ?? db;
 }
 
-/** By the server's last response. Older versions of `pg` and `mysql2` do not keep that. */
-function wasInAutocommit(db: DriverObject): boolean {
-  if (dialectOf(db) === "postgres") return db.getTransactionStatus?.() === "I";
-  const status = db.info?.status ?? db.connection?.serverStatus ?? 0;
-  return (status & SERVER_STATUS_AUTOCOMMIT) !== 0 && (status & SERVER_STATUS_IN_TRANS) === 0;
-}
-
 /** @param source What the application has given: the driver's object, or Drizzle's around it. */
 function driverExecutor(given: unknown, source: object): Executor {
   if (!hasMethod(given, "query")) throw new TypeError(UNSUPPORTED);
@@ -139,56 +135,56 @@ function driverExecutor(given: unknown, source: object): Executor {
   if (!isMysql && !isPostgres) throw new TypeError(UNSUPPORTED);
   return {
     dialect: dialectOf(db),
-    refuseAutocommit() {
-      if (isPool) return requireJoined(source);
-      // A BEGIN may still be on its way, so the server has the last word.
-      return wasInAutocommit(db) ? requireTransaction(db, SUBJECT) : undefined;
+    refuseWrongHandle() {
+      // The pool may have lent the connection to another transaction, which the server would accept.
+      if (isRolledBack(source)) throw new TypeError(ROLLED_BACK);
+      return isPool ? requireJoined(source) : undefined;
     },
+    connection: () => (isPool ? undefined : db),
     // `execute` would leave a prepared statement in the session.
     write: (sql, value) => db.query(sql, [value]),
-    read: async (sql) => (await execute(db, sql)).rows.map(([value]) => value),
+    read: async (sql, values) => (await execute(db, sql, values)).rows.map(([value]) => value),
   };
 }
 
 function typeormExecutor(manager: EntityManager): Executor {
   const source = manager.dataSource ?? manager.connection;
+  const runner = manager.queryRunner;
   return {
     dialect: dialectNamed(source.options.type),
-    async refuseAutocommit() {
-      const runner = manager.queryRunner;
-      if (!runner) return requireJoined(source);
-      if (runner.isTransactionActive) return;
-      // TypeORM does not notice a BEGIN that is sent as a query.
-      await requireTransaction(withPromises(await runner.connect()), SUBJECT);
-    },
+    refuseWrongHandle: () => (runner ? undefined : requireJoined(source)),
+    // A released runner would still give its connection. Its `query` refuses.
+    connection: () => (runner?.isReleased ? undefined : runner?.connect().then(withPromises)),
     write: (sql, value) => manager.query(sql, [value]),
-    read: async (sql) => (await manager.query(sql)).map(({ request }) => request),
+    read: async (sql, values) => (await manager.query(sql, values)).map(({ value }) => value),
   };
 }
 
+/** Prisma itself refuses the statements of a transaction that has ended. */
 function prismaExecutor(client: PrismaClient): Executor {
   return {
     dialect: dialectNamed(client._activeProvider),
-    refuseAutocommit: () => (client.$connect ? requireJoined(client) : undefined),
+    refuseWrongHandle: () => (client.$connect ? requireJoined(client) : undefined),
     write: (sql, value) => client.$executeRawUnsafe(sql, value),
-    read: async (sql) => (await client.$queryRawUnsafe(sql)).map(({ request }) => request),
+    read: async (sql, values) =>
+      (await client.$queryRawUnsafe(sql, ...values)).map(({ value }) => value),
   };
 }
 
 function prisma8Executor(client: Prisma8Client): Executor {
-  const statement = (texts: string[], ...values: string[]): Prisma8Statement =>
-    client.raw.sql(Object.assign(texts, { raw: texts }), ...values);
+  const statement = (sql: string, values: string[]): Prisma8Statement => {
+    const texts = sql.split(/\$\d/);
+    return client.raw.sql(Object.assign(texts, { raw: texts }), ...values);
+  };
   return {
     dialect: "postgres",
-    refuseAutocommit: () => (client.runtime ? requireJoined(client) : undefined),
-    write(sql, value) {
-      return client.execute(statement(sql.split("$1"), value).affectedCount().build());
-    },
-    async read(sql) {
-      const plan = statement([sql]).returnsRow({ request: "pg/text@1" }).build();
-      const values: unknown[] = [];
-      for await (const { request } of client.query(plan)) values.push(request);
-      return values;
+    refuseWrongHandle: () => (client.runtime ? requireJoined(client) : undefined),
+    write: (sql, value) => client.execute(statement(sql, [value]).affectedCount().build()),
+    async read(sql, values) {
+      const plan = statement(sql, values).returnsRow({ value: "pg/text@1" }).build();
+      const found: unknown[] = [];
+      for await (const { value } of client.query(plan)) found.push(value);
+      return found;
     },
   };
 }

@@ -8,12 +8,25 @@ import { misspeltField, suggestion } from "../fields/keywords.js";
 import { literalLabels } from "../fields/labels.js";
 import { Template } from "../fields/template.js";
 import { refuseEmptying, stringifyJson } from "../json.js";
+import {
+  DELAY_MS_MAX,
+  DEPTH_MAX,
+  INPUT_BYTES_MAX,
+  KEY_BYTES_MAX,
+  LABELS_MAX,
+  LABEL_BYTES_MAX,
+  NAME_BYTES_MAX,
+  REASON_BYTES_MAX,
+  REQUEST_BYTES_MAX,
+  SIGNAL_DATA_BYTES_MAX,
+} from "../limits.js";
 import { exactBranch } from "../request.js";
 import type * as wire from "../wire.js";
 
-const REQUEST_BYTES_MAX = 1024 * 1024;
-const TEXT_BYTES_MAX = 256;
-const LABELS_MAX = 8;
+const DELAY_DAYS_MAX = DELAY_MS_MAX / 86_400_000;
+const NAME = new RegExp(String.raw`^(?!\.\.?$)[\w.:-]{1,${NAME_BYTES_MAX}}$`);
+const RFC_3339 = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/i;
+const NOT_ASCII = /[\x80-\uffff]/g;
 /** `JSON.stringify` escapes a surrogate only if it has no partner. */
 const LONE_SURROGATE = /(?<!\\)(?:\\\\)*\\ud[89a-f]/;
 
@@ -26,6 +39,7 @@ const CALL_FIELDS = words("call body headers message responses sql");
 const MESSAGE_FIELDS = words(
   "type data subject to key path format headers causationid correlationid",
 );
+const MESSAGE_KEYS = ["type", "subject", "to", "key", "causationid", "correlationid"] as const;
 
 /** A run that starts through the outbox table. A delay counts from the row's insertion. */
 export type OutboxStart = Omit<wire.RunSaga, "ack" | "wait">;
@@ -47,25 +61,28 @@ export type OutboxRequest =
   | { cancel: string; reason?: string }
   | ({ deliver: string } & OutboxDelivery);
 
-/** @throws TypeError unless the value can be a gid, or the name of a saga, resource or label. */
+/** @throws TypeError unless the value can be a gid, or the name of a saga, signal, resource or label. */
 export function checkedName(subject: string, value: unknown): string {
   const name = checkedString(subject, value);
-  if (/^(?!\.\.?$)[\w.:-]{1,64}$/.test(name)) return name;
-  throw new TypeError(`${subject} must be 1 to 64 letters, digits and . _ - :, and not . or ..`);
+  if (NAME.test(name)) return name;
+  throw new TypeError(
+    `${subject} must be 1 to ${NAME_BYTES_MAX} letters, digits and . _ - :, and not . or ..`,
+  );
 }
 
 /** @throws TypeError unless the value is a plain string. */
-export function checkedString(subject: string, value: unknown): string {
+function checkedString(subject: string, value: unknown): string {
   if (typeof value === "string") return value;
   const why = value instanceof Template ? ": the outbox table has no templates" : "";
   throw new TypeError(`${subject} must be a plain string${why}`);
 }
 
-/** @throws TypeError unless the value can be a signal's name or an `order_key`. */
-export function checkedWord(subject: string, value: unknown): string {
-  const word = checkedString(subject, value);
-  if (/^\P{Cc}+$/u.test(word) && Buffer.byteLength(word) <= TEXT_BYTES_MAX) return word;
-  throw new TypeError(`${subject} must be 1 to ${TEXT_BYTES_MAX} bytes, without controls`);
+/** As much of a cancellation's reason as the node keeps. A refusal would let the run go on. */
+export function shortenedReason(given: unknown): string {
+  const reason = checkedString("`reason`", given);
+  // It stops before a character that does not fit.
+  const { read } = new TextEncoder().encodeInto(reason, new Uint8Array(REASON_BYTES_MAX));
+  return reason.slice(0, read);
 }
 
 /** A copy of a start's fields, but for its input. */
@@ -94,7 +111,14 @@ export function checkedDelivery(resource: string, given: OutboxDelivery): Outbox
   if (given.until != null && (given.delay ?? given.delay_ms) != null) {
     throw new TypeError("a delivery has both a delay and `until`: keep one");
   }
-  if (given.order_key != null) checkedWord("`order_key`", given.order_key);
+  if (given.until != null) checkUntil(given.until);
+  checkKey("`order_key`", given.order_key);
+  for (const field of MESSAGE_KEYS) {
+    const key = given.message?.[field];
+    // A plain message needs no type.
+    if (field === "type" && !key && given.message?.format === "plain") continue;
+    checkKey(`\`message.${field}\``, key);
+  }
   const call = exactBranch({ name: "delivery", resource, do: given.do, message: given.message }).do;
   return { ...given, do: call, gid: checkedGid(given.gid), labels: checkedLabels(given.labels) };
 }
@@ -106,16 +130,65 @@ export function checkedDelivery(resource: string, given: OutboxDelivery): Outbox
  */
 export function encodeRequest(request: OutboxRequest): string {
   const text = stringifyJson(request);
-  const bytes = Buffer.byteLength(text);
-  if (bytes > REQUEST_BYTES_MAX) {
-    const why = `the request has ${bytes} bytes, and the node reads at most ${REQUEST_BYTES_MAX}`;
-    throw new RangeError(`${why}: keep the data in a table of yours, and send its id`);
-  }
   if (LONE_SURROGATE.test(text)) {
     const why = "a string has half of a surrogate pair, which the node cannot read";
     throw new TypeError(`${why}: call its \`toWellFormed()\``);
   }
-  return text;
+  checkDepth(text);
+  if ("start" in request) checkSize("`input`", stringifyJson(request.input), INPUT_BYTES_MAX);
+  if ("signal" in request) {
+    checkSize("the signal's `data`", stringifyJson(request.data), SIGNAL_DATA_BYTES_MAX);
+  }
+  // ASCII is the same in the character sets of all connections and databases.
+  const ascii = text.replace(NOT_ASCII, escapeUnit);
+  checkSize("the request, with its escapes,", ascii, REQUEST_BYTES_MAX);
+  return ascii;
+}
+
+function escapeUnit(unit: string): string {
+  return `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
+}
+
+function checkSize(subject: string, json: string, bytesMax: number): void {
+  const bytes = Buffer.byteLength(json);
+  if (bytes <= bytesMax) return;
+  const why = `${subject} has ${bytes} bytes as JSON, and the node takes at most ${bytesMax}`;
+  throw new RangeError(`${why}: keep the data in a table of yours, and send its id`);
+}
+
+function checkDepth(json: string): void {
+  let depth = 0;
+  let isInString = false;
+  for (let at = 0; at < json.length && depth <= DEPTH_MAX; at += 1) {
+    const character = json[at];
+    if (character === "\\") at += 1;
+    else if (character === '"') isInString = !isInString;
+    else if (isInString) continue;
+    else if (character === "{" || character === "[") depth += 1;
+    else if (character === "}" || character === "]") depth -= 1;
+  }
+  if (depth <= DEPTH_MAX) return;
+  const why = `the request has more than ${DEPTH_MAX} nested arrays and objects`;
+  throw new RangeError(`${why}, which the node cannot read: flatten the data`);
+}
+
+function checkKey(subject: string, value: unknown): void {
+  if (value == null) return;
+  const key = checkedString(subject, value);
+  if (/^\P{Cc}+$/u.test(key) && Buffer.byteLength(key) <= KEY_BYTES_MAX) return;
+  throw new TypeError(`${subject} must be 1 to ${KEY_BYTES_MAX} bytes, without controls`);
+}
+
+function checkUntil(given: unknown): void {
+  const until = given instanceof Date ? given.toISOString() : checkedString("`until`", given);
+  const [, day] = RFC_3339.exec(until) ?? [];
+  const timeMs = Date.parse(until);
+  // `Date` takes February 30 for a day in March.
+  if (!day || Number.isNaN(timeMs) || !new Date(day).toISOString().startsWith(day)) {
+    throw new TypeError("`until` is no time: give a text like 2030-01-31T08:00:00Z");
+  }
+  if (timeMs - Date.now() <= DELAY_MS_MAX) return;
+  throw new RangeError(`\`until\` is more than ${DELAY_DAYS_MAX} days away: give an earlier time`);
 }
 
 function refuseUnknownFields(subject: string, given: object | undefined, known: string[]): void {
@@ -135,8 +208,13 @@ function checkDelay({ delay, delay_ms }: Pick<OutboxStart, "delay" | "delay_ms">
     throw new TypeError("`delay` is given twice, also as `delay_ms`: keep one");
   }
   const ms = delay == null ? delay_ms : msOf({ delay: checkedString("`delay`", delay) }, "delay");
-  if (ms !== undefined && Number.isSafeInteger(ms) && ms >= 0) return;
-  throw new TypeError('`delay` must be a duration such as "10m", or a whole number in `delay_ms`');
+  if (ms === undefined || !Number.isSafeInteger(ms) || ms < 0) {
+    throw new TypeError(
+      '`delay` must be a duration such as "10m", or a whole number in `delay_ms`',
+    );
+  }
+  if (ms <= DELAY_MS_MAX) return;
+  throw new RangeError(`\`delay\` is more than ${DELAY_DAYS_MAX} days: give a shorter one`);
 }
 
 function checkedLabels(given: OutboxStart["labels"]): OutboxStart["labels"] {
@@ -149,8 +227,8 @@ function checkedLabels(given: OutboxStart["labels"]): OutboxStart["labels"] {
   }
   for (const [name, text] of labels) {
     const subject = `the label \`${checkedName("the name of a label", name)}\``;
-    if (Buffer.byteLength(checkedString(subject, text)) > TEXT_BYTES_MAX) {
-      throw new TypeError(`${subject} is too long: give at most ${TEXT_BYTES_MAX} bytes`);
+    if (Buffer.byteLength(checkedString(subject, text)) > LABEL_BYTES_MAX) {
+      throw new TypeError(`${subject} is too long: give at most ${LABEL_BYTES_MAX} bytes`);
     }
   }
   return labels.length > 0 ? Object.fromEntries(labels) : undefined;

@@ -15,13 +15,12 @@ import {
   checkedDelivery,
   checkedName,
   checkedStart,
-  checkedString,
-  checkedWord,
+  shortenedReason,
 } from "./requests.js";
 import { insertRequest } from "./rows.js";
 
 /**
- * Each method is one `INSERT` into `handfast_outbox`, and must be awaited before the commit. No
+ * Each method inserts one row into `handfast_outbox`, and must be awaited before the commit. No
  * string is a template. A mistake in the arguments is thrown before the `INSERT`, so the
  * transaction stays usable. `Handfast.withCommit` makes one.
  */
@@ -71,7 +70,7 @@ export class WithCommit {
   /** Sends a signal to a run, as `Handfast.signal` does. */
   async signal(gid: string, name: string, data?: unknown): Promise<void> {
     await insertRequest(this.#db, {
-      signal: checkedWord("the name of the signal", name),
+      signal: checkedName("the name of the signal", name),
       gid: checkedName("`gid`", gid),
       data: data === undefined ? undefined : writeData(data, "data"),
     });
@@ -86,7 +85,7 @@ export class WithCommit {
     const { reason } = options;
     await insertRequest(this.#db, {
       cancel: checkedName("`gid`", gid),
-      reason: reason == null ? undefined : checkedString("`reason`", reason),
+      reason: reason == null ? undefined : shortenedReason(reason),
     });
   }
 

@@ -10,6 +10,8 @@ export const CURE =
 /** The flag in the server status of MariaDB and MySQL. */
 export const SERVER_STATUS_IN_TRANS = 1;
 
+const GUARDED = Symbol("guarded");
+
 /** Any method of a driver. */
 export type Method = (...args: unknown[]) => unknown;
 
@@ -80,6 +82,7 @@ export function guarded<C extends object>(real: C, loan: Loan, own: Record<strin
   const guards = new Map<string | symbol, Method | undefined>();
   const proxy: C = new Proxy(real, {
     get: (target, name) => {
+      if (name === GUARDED) return true;
       const value: unknown = Reflect.get(target, name);
       if (typeof value !== "function" || name === "constructor") return value;
       if (Object.hasOwn(own, name)) return own[name as string];
@@ -88,6 +91,11 @@ export function guarded<C extends object>(real: C, loan: Loan, own: Record<strin
     },
   });
   return proxy;
+}
+
+/** Whether {@link guarded} has made this connection. */
+export function isGuarded(connection: object): boolean {
+  return Reflect.get(connection, GUARDED) === true;
 }
 
 function guardOf(
