@@ -3,13 +3,13 @@
 package schema
 
 import (
-	"encoding"
 	"encoding/json"
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
+
+	"handfast/internal/jsontypes"
 )
 
 type object = map[string]any
@@ -17,19 +17,15 @@ type object = map[string]any
 // Of returns the schema of a type.
 func Of(t reflect.Type) map[string]any { return of(t, nil) }
 
-func implements[I any](t reflect.Type) bool {
-	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
-}
-
 func of(t reflect.Type, outer []reflect.Type) object {
 	switch {
 	case t == reflect.TypeFor[time.Time]():
 		return object{"type": "string", "format": "date-time"}
 	case t == reflect.TypeFor[json.Number]():
 		return object{"type": "number"}
-	case slices.Contains(outer, t), implements[json.Marshaler](t), implements[json.Unmarshaler](t):
+	case slices.Contains(outer, t), jsontypes.WritesJSON(t), jsontypes.ReadsJSON(t):
 		return object{}
-	case implements[encoding.TextMarshaler](t):
+	case jsontypes.WritesText(t):
 		return object{"type": "string"}
 	}
 	outer = append(outer, t)
@@ -84,26 +80,16 @@ func ofStruct(t reflect.Type, outer []reflect.Type) object {
 
 func collect(t reflect.Type, outer []reflect.Type, isPresent bool, fields map[string]field) {
 	for one := range t.Fields() {
-		tag := one.Tag.Get("json")
-		options := strings.Split(tag, ",")
-		name, inner, isPointer := options[0], one.Type, one.Type.Kind() == reflect.Pointer
-		if isPointer {
-			inner = inner.Elem()
+		tag, isPointer := jsontypes.FieldOf(one), one.Type.Kind() == reflect.Pointer
+		inner := jsontypes.Indirect(one.Type)
+		if tag.Role == jsontypes.Embedded && !slices.Contains(outer, inner) {
+			collect(inner, append(outer, inner), isPresent && !isPointer, fields)
 		}
-		isEmbedded := one.Anonymous && inner.Kind() == reflect.Struct
-		if tag == "-" || (!one.IsExported() && !isEmbedded) {
+		// The members of a fallback need no entry, because the schema allows further properties.
+		if tag.Role != jsontypes.Member {
 			continue
 		}
-		if isEmbedded && name == "" {
-			if !slices.Contains(outer, inner) {
-				collect(inner, append(outer, inner), isPresent && !isPointer, fields)
-			}
-			continue
-		}
-		if name == "" {
-			name = one.Name
-		}
-		has := func(option string) bool { return slices.Contains(options[1:], option) }
+		name, has := tag.Name, tag.HasOption
 		found := field{of(one.Type, outer), isPresent && !isPointer}
 		found.isRequired = found.isRequired && !has("omitempty") && !has("omitzero")
 		if has("string") {

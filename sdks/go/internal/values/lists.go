@@ -4,9 +4,9 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
-	"strings"
 
 	"handfast/internal/frozen"
+	"handfast/internal/jsontypes"
 )
 
 // OmittedLists returns the paths of the slices in a struct that JSON leaves out if they are empty,
@@ -18,7 +18,7 @@ func OmittedLists(t reflect.Type, path string, lists []string) (paths []string) 
 	if writesItself(t) {
 		return nil
 	}
-	for name, field := range writtenFields(t) {
+	for name, field := range layoutOf(t).members {
 		inner := path + "." + name
 		if field.Type.Kind() == reflect.Slice {
 			if isOmittedIfEmpty(field) && frozen.NamesList(wholePaths(lists, inner), inner) {
@@ -40,6 +40,6 @@ func wholePaths(expressions []string, path string) []string {
 }
 
 func isOmittedIfEmpty(field reflect.StructField) bool {
-	options := strings.Split(field.Tag.Get("json"), ",")[1:]
-	return slices.Contains(options, "omitempty") || slices.Contains(options, "omitzero")
+	tag := jsontypes.FieldOf(field)
+	return tag.HasOption("omitempty") || tag.HasOption("omitzero")
 }

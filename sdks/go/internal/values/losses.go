@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"handfast/internal/frozen"
+	"handfast/internal/jsontypes"
 )
 
 // It ends the comparison of values that contain themselves in fields that JSON leaves out.
@@ -77,11 +78,14 @@ func pathUnless(isSame bool, path string) []string {
 
 func (c comparison) inFields(given, got reflect.Value, path string) (paths []string) {
 	for field := range given.Type().Fields() {
-		name, isWritten := nameOf(field)
-		if !isWritten && frozen.MayBeLeftOut(given.Type(), field) {
+		tag := jsontypes.FieldOf(field)
+		if tag.Role == jsontypes.Ignored && frozen.MayBeLeftOut(given.Type(), field) {
 			continue
 		}
-		inner, at := strings.TrimSuffix(path+"."+name, "."), field.Index[0]
+		inner, at := path+"."+tag.Name, field.Index[0]
+		if tag.Role == jsontypes.Embedded || tag.Role == jsontypes.Fallback {
+			inner = path
+		}
 		paths = append(paths, c.differences(given.Field(at), got.Field(at), inner)...)
 	}
 	return paths

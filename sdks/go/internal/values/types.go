@@ -1,30 +1,22 @@
 package values
 
 import (
-	"encoding"
 	"encoding/json"
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 	"sync"
 	"time"
+
+	"handfast/internal/jsontypes"
 )
 
-// The results of hasReader and writtenFields, by type.
-var readers, fieldsByType sync.Map
+// The results of hasReader and layoutOf, by type.
+var readers, layouts sync.Map
 
-func implements[I any](t reflect.Type) bool {
-	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
-}
+func writesItself(t reflect.Type) bool { return jsontypes.WritesJSON(t) || jsontypes.WritesText(t) }
 
-func writesItself(t reflect.Type) bool {
-	return implements[json.Marshaler](t) || implements[encoding.TextMarshaler](t)
-}
-
-func readsItself(t reflect.Type) bool {
-	return implements[json.Unmarshaler](t) || implements[encoding.TextUnmarshaler](t)
-}
+func readsItself(t reflect.Type) bool { return jsontypes.ReadsJSON(t) || jsontypes.ReadsText(t) }
 
 // hasReader reports whether the application's code runs when the type is read.
 func hasReader(t reflect.Type) bool {
@@ -33,7 +25,9 @@ func hasReader(t reflect.Type) bool {
 	}
 	found := false
 	visit(t, "", nil, func(inner reflect.Type, _ string) bool {
-		found = found || (readsItself(inner) && inner != reflect.TypeFor[time.Time]())
+		isStandard := inner == reflect.TypeFor[time.Time]() ||
+			inner == reflect.TypeFor[json.Number]()
+		found = found || (readsItself(inner) && !isStandard)
 		return !found
 	})
 	readers.Store(t, found)
@@ -59,7 +53,7 @@ func Check(t reflect.Type, root string) (err error) {
 		case reflect.Map:
 			key := reflect.Zero(inner.Key())
 			if key.Kind() != reflect.String && !key.CanInt() && !key.CanUint() &&
-				!implements[encoding.TextUnmarshaler](key.Type()) {
+				!jsontypes.ReadsText(key.Type()) {
 				err = fmt.Errorf("the keys of `%s` cannot be keys in JSON: use strings", path)
 			}
 		}
@@ -80,63 +74,75 @@ func visit(
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		visit(t.Elem(), path, outer, enter)
 	case reflect.Struct:
-		for name, field := range writtenFields(t) {
+		parts := layoutOf(t)
+		for name, field := range parts.members {
 			visit(field.Type, path+"."+name, outer, enter)
+		}
+		if parts.fallback != nil {
+			visit(parts.fallback.Type, path, outer, enter)
 		}
 	}
 }
 
-// writtenFields returns the fields of a struct by their names in JSON. Of two fields with one name,
-// it has the one that is embedded less deeply.
-func writtenFields(t reflect.Type) map[string]reflect.StructField {
-	if t.Kind() != reflect.Struct {
-		return nil
-	}
-	if known, ok := fieldsByType.Load(t); ok {
-		return known.(map[string]reflect.StructField)
-	}
-	fields := map[string]reflect.StructField{}
-	collect(t, nil, []reflect.Type{t}, fields)
-	fieldsByType.Store(t, fields)
-	return fields
+// layout has the fields of a struct that encoding/json writes, with those of embedded structs.
+type layout struct {
+	// The keys are the names in JSON.
+	members map[string]reflect.StructField
+	// It is nil unless a map or a jsontext.Value is embedded.
+	fallback *reflect.StructField
 }
 
+func layoutOf(t reflect.Type) layout {
+	if t.Kind() != reflect.Struct {
+		return layout{}
+	}
+	if known, ok := layouts.Load(t); ok {
+		return known.(layout)
+	}
+	candidates := map[string][]reflect.StructField{}
+	collect(t, nil, []reflect.Type{t}, candidates)
+	found := layout{members: map[string]reflect.StructField{}}
+	for name, fields := range candidates {
+		if field, ok := dominant(fields); ok && name == fallbackName {
+			found.fallback = &field
+		} else if ok {
+			found.members[name] = field
+		}
+	}
+	layouts.Store(t, found)
+	return found
+}
+
+// No member has this name, and fallbacks compete with each other as members of one name do.
+const fallbackName = ""
+
 func collect(
-	t reflect.Type, at []int, outer []reflect.Type, fields map[string]reflect.StructField,
+	t reflect.Type, at []int, outer []reflect.Type, candidates map[string][]reflect.StructField,
 ) {
 	for field := range t.Fields() {
 		field.Index = slices.Concat(at, field.Index)
-		name, isWritten := nameOf(field)
-		other, isTaken := fields[name]
-		if inner := embeddedStruct(field); isWritten && name == "" {
-			if !slices.Contains(outer, inner) {
-				collect(inner, field.Index, append(outer, inner), fields)
+		switch tag := jsontypes.FieldOf(field); tag.Role {
+		case jsontypes.Member:
+			candidates[tag.Name] = append(candidates[tag.Name], field)
+		case jsontypes.Fallback:
+			candidates[fallbackName] = append(candidates[fallbackName], field)
+		case jsontypes.Embedded:
+			if inner := jsontypes.Indirect(field.Type); !slices.Contains(outer, inner) {
+				collect(inner, field.Index, append(outer, inner), candidates)
 			}
-		} else if isWritten && (!isTaken || len(other.Index) > len(field.Index)) {
-			fields[name] = field
 		}
 	}
 }
 
-// nameOf returns the name of a field in JSON, which is empty for an embedded struct without a tag.
-func nameOf(field reflect.StructField) (name string, isWritten bool) {
-	tag, isEmbedded := field.Tag.Get("json"), embeddedStruct(field) != nil
-	if tag == "-" || (!field.IsExported() && !isEmbedded) {
-		return field.Name, false
+// dominant chooses among fields of one name: the least deeply embedded, and then the one whose tag
+// has the name. After a tie, encoding/json writes none.
+func dominant(fields []reflect.StructField) (_ reflect.StructField, isWritten bool) {
+	rank := func(field reflect.StructField) int {
+		if jsontypes.FieldOf(field).HasNameInTag {
+			return 2 * len(field.Index)
+		}
+		return 2*len(field.Index) + 1
 	}
-	if name, _, _ = strings.Cut(tag, ","); name == "" && !isEmbedded {
-		name = field.Name
-	}
-	return name, true
-}
-
-func embeddedStruct(field reflect.StructField) reflect.Type {
-	inner := field.Type
-	if inner.Kind() == reflect.Pointer {
-		inner = inner.Elem()
-	}
-	if !field.Anonymous || inner.Kind() != reflect.Struct {
-		return nil
-	}
-	return inner
+	slices.SortFunc(fields, func(a, b reflect.StructField) int { return rank(a) - rank(b) })
+	return fields[0], len(fields) == 1 || rank(fields[0]) < rank(fields[1])
 }

@@ -142,7 +142,14 @@ func namedParts(value reflect.Value) map[string]reflect.Value {
 			parts[keyText(key)] = item
 		}
 	}
-	for name, field := range writtenFields(value.Type()) {
+	fields := layoutOf(value.Type())
+	if fields.fallback != nil {
+		others, _ := value.FieldByIndexErr(fields.fallback.Index)
+		if others = reflect.Indirect(others); others.Kind() == reflect.Map {
+			parts = namedParts(others)
+		}
+	}
+	for name, field := range fields.members {
 		if part, err := value.FieldByIndexErr(field.Index); err == nil {
 			parts[name] = part
 		}
@@ -155,7 +162,11 @@ func keyText(key reflect.Value) string {
 		return key.String()
 	}
 	if key.CanInterface() {
-		if writer, ok := key.Interface().(encoding.TextMarshaler); ok {
+		switch writer := key.Interface().(type) {
+		case encoding.TextAppender:
+			text, _ := writer.AppendText(nil)
+			return string(text)
+		case encoding.TextMarshaler:
 			text, _ := writer.MarshalText()
 			return string(text)
 		}
