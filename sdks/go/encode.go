@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"handfast/internal/jsontypes"
 	"handfast/internal/wire"
 )
 
@@ -133,6 +134,11 @@ func (e encoder) tree(value any, hasTemplates bool) (any, error) {
 	if e.isPlainAppend {
 		return marshalPlain(value)
 	}
+	if e.isOutboxRow {
+		if err := checkText(value); err != nil {
+			return nil, err
+		}
+	}
 	return exactTree(value, hasTemplates && !e.isOutboxRow)
 }
 
@@ -206,7 +212,7 @@ func plainArgument(arg any) (any, error) {
 		}
 		value = reflect.ValueOf(arg)
 	}
-	if _, ownsJSON := arg.(json.Marshaler); value.Kind() == reflect.Slice && !ownsJSON {
+	if value.Kind() == reflect.Slice && !jsontypes.WritesJSON(value.Type()) {
 		if value.Type().Elem().Kind() == reflect.Uint8 {
 			return nil, errors.New("it is binary: send it as hex, and decode it in the SQL")
 		}

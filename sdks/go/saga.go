@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"handfast/internal/limits"
 	"handfast/internal/schema"
 	"handfast/internal/values"
 	"handfast/internal/wire"
@@ -35,7 +36,7 @@ const (
 )
 
 var (
-	sagaName   = regexp.MustCompile(`^[\w.-]{1,64}$`)
+	sagaName   = regexp.MustCompile(fmt.Sprintf(`^[\w.-]{1,%d}$`, limits.NameBytesMax))
 	prefixForm = regexp.MustCompile(`^(/\.*[\w~-][\w.~-]*)+$`)
 )
 

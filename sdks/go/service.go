@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"handfast/internal/limits"
 	"handfast/internal/wire"
 )
 
@@ -30,7 +31,7 @@ const (
 )
 
 var (
-	validName       = regexp.MustCompile(`^[\w.:-]{1,64}$`)
+	validName       = regexp.MustCompile(fmt.Sprintf(`^[\w.:-]{1,%d}$`, limits.NameBytesMax))
 	signatureHeader = regexp.MustCompile(`^t=(\d{1,15}),v1=([\da-fA-F]{64})$`)
 	// What a variable without a value leaves behind. HMAC takes a key of zeros for the empty key.
 	unsetSecret = regexp.MustCompile(`(?s)^(\x00*|\$\{.*\}|\$\(.*\)|\{\{.*\}\}|` +

@@ -3,28 +3,20 @@ package handfast
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"reflect"
 	"strings"
 	"time"
 	"unicode"
-	"unicode/utf8"
 
+	"handfast/internal/limits"
 	"handfast/internal/outboxtable"
 	"handfast/internal/transport"
 	"handfast/internal/values"
 	"handfast/internal/wire"
 )
 
-// The node's limits.
-const (
-	outboxRequestBytesMax = 1 << 20
-	labelsMax             = 8
-	labelBytesMax         = 256
-	orderKeyBytesMax      = 256
-)
+const delayMax = limits.DelayMsMax * time.Millisecond
 
 // WithCommit makes requests that take effect if and only if a transaction of your own commits.
 // Each method is one INSERT into the table handfast_outbox, which the node drains, and none needs
@@ -41,7 +33,8 @@ type WithCommit struct {
 // It also takes a *sql.Conn, *pgx.Conn or *pgxpool.Conn on which you have begun one. For pgx and
 // GORM, the program must import the package handfastpgx or handfastgorm.
 //
-// It neither begins nor ends anything. Its methods report a db that does not fit.
+// It neither begins nor ends anything. Its methods report a db that does not fit, or that is in
+// no transaction.
 func (c *Client) WithCommit(db any) *WithCommit { return &WithCommit{client: c, db: db} }
 
 // StartSaga starts a run of a stored saga. The client makes a GID if the run has none. If the node
@@ -60,6 +53,9 @@ func (s *Saga[In]) StartWith(
 	run, _, err := s.runOf(gid, input)
 	if err != nil {
 		return RunHandle{}, err
+	}
+	if err := checkText(&input); err != nil {
+		return RunHandle{}, mistake("input: %w", err)
 	}
 	return commit.startSaga(ctx, run, s.markedRoute().Get(headerMarkedRoute))
 }
@@ -92,19 +88,30 @@ func (w *WithCommit) startSaga(
 func checkOutboxStart(run SagaRun) error {
 	switch {
 	case !sagaName.MatchString(run.Name):
-		return mistake("the saga's name %q must be 1 to 64 letters, digits and . _ -", run.Name)
+		return mistake("the saga's name %q must be 1 to %d letters, digits and . _ -",
+			run.Name, limits.NameBytesMax)
 	case run.Version < 0:
 		return mistake("a Version counts from 1")
 	case run.Ack != "":
 		return mistake("nothing waits for the started run: remove Ack")
 	}
-	return cmp.Or(checkName("gid", run.GID), run.Labels.check())
+	return cmp.Or(checkName("gid", run.GID), checkDelay(run.Delay), run.Labels.check())
+}
+
+func checkDelay(delay time.Duration) error {
+	if delay > delayMax {
+		return mistake("the Delay %s is above the node's limit of %s: shorten it", delay, delayMax)
+	}
+	return nil
 }
 
 // Signal is [Client.Signal] after the commit.
 func (w *WithCommit) Signal(ctx context.Context, gid, name string, data any) error {
 	if err := cmp.Or(checkName("gid", gid), checkName("signal", name)); err != nil {
 		return err
+	}
+	if err := checkText(data); err != nil {
+		return mistake("data: %w", err)
 	}
 	text, err := plainJSON(values.WithEmptyLists(data))
 	if err != nil {
@@ -113,12 +120,14 @@ func (w *WithCommit) Signal(ctx context.Context, gid, name string, data any) err
 	return w.insert(ctx, "signal", name, object{"gid": gid, "data": text})
 }
 
-// Cancel is [Client.Cancel] after the commit. It has no effect if that is too late.
+// Cancel is [Client.Cancel] after the commit. It has no effect if that is too late. A long
+// reason is shortened.
 func (w *WithCommit) Cancel(ctx context.Context, gid, reason string) error {
 	if err := checkName("gid", gid); err != nil {
 		return err
 	}
-	return w.insert(ctx, "cancel", gid, object{"reason": cmp.Or(reason, defaultCancelReason)})
+	reason = shortReason(cmp.Or(reason, defaultCancelReason))
+	return w.insert(ctx, "cancel", gid, object{"reason": reason})
 }
 
 // OutboxDelivery is a transaction with one delivery. Its fields are as in a [Branch] or [Request].
@@ -166,41 +175,55 @@ func (d OutboxDelivery) check() error {
 		return mistake(`Do needs a Route, such as "POST /mail"`)
 	case hasMessage && d.Message.Type == "" && d.Message.Format != "plain":
 		return mistake(`a Message needs a Type, unless its Format is "plain"`)
-	case len(d.OrderKey) > orderKeyBytesMax || strings.ContainsFunc(d.OrderKey, unicode.IsControl):
-		return mistake("an OrderKey has up to %d bytes, and no control character", orderKeyBytesMax)
 	case d.Delay != 0 && !d.Until.IsZero():
 		return mistake("a delivery has either Delay or Until: remove one of the two")
+	case time.Until(d.Until) > delayMax:
+		const format = "Until is more than %s away, the node's limit: give an earlier time"
+		return mistake(format, delayMax)
 	}
 	if d.GID != "" {
 		if err := checkName("gid", d.GID); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(checkName("resource", d.Resource), d.Labels.check())
+	return cmp.Or(
+		checkKey("OrderKey", d.OrderKey), checkName("resource", d.Resource), checkDelay(d.Delay),
+		d.Message.checkKeys(), d.Do.Message.checkKeys(), d.Labels.check(),
+	)
 }
 
-// insert writes the field that names the kind of the request, and then the others, of which there
-// must be at least one.
+func (m Message) checkKeys() error {
+	check := func(field string, template Template) error {
+		// The encoder reports a placeholder.
+		text, _ := template.plainText()
+		return checkKey("message's "+field, text)
+	}
+	return cmp.Or(
+		check("Type", m.Type), check("Subject", m.Subject), check("Key", m.Key),
+		check("CorrelationID", m.CorrelationID), check("CausationID", m.CausationID),
+	)
+}
+
+func checkKey(field, text string) error {
+	if len(text) > limits.KeyBytesMax || strings.ContainsFunc(text, unicode.IsControl) {
+		const format = "the %s must have at most %d bytes, and no control character"
+		return mistake(format, field, limits.KeyBytesMax)
+	}
+	return nil
+}
+
 func (w *WithCommit) insert(ctx context.Context, kind, name string, others object) error {
-	rest, err := json.Marshal(others)
+	row, err := outboxRow(kind, name, others)
 	if err != nil {
-		return mistake("%w", err)
+		return err
 	}
-	// A checked name has no character that Go and JSON quote differently.
-	request := fmt.Sprintf("{%q:%q,%s", kind, name, rest[1:])
-	if len(request) > outboxRequestBytesMax {
-		return mistake("the request has %d bytes, and the node reads at most %d: store large "+
-			"data elsewhere, and send its key", len(request), outboxRequestBytesMax)
-	}
-	if !utf8.ValidString(request) {
-		return mistake("the request is not valid UTF-8: correct the JSON that its data writes")
-	}
-	return outboxtable.Insert(ctx, w.db, request)
+	return outboxtable.Insert(ctx, w.db, row)
 }
 
 func checkName(subject, name string) error {
 	if !validName.MatchString(name) {
-		return mistake("the %s %q must be 1 to 64 letters, digits and . _ - :", subject, name)
+		return mistake("the %s %q must be 1 to %d letters, digits and . _ - :",
+			subject, name, limits.NameBytesMax)
 	}
 	return nil
 }
@@ -218,13 +241,17 @@ func (l *Labels) check() error {
 		if err := checkName("label", name); err != nil {
 			return err
 		}
-		if len(text) > labelBytesMax {
-			return mistake("the label %q has more than %d bytes: shorten it", name, labelBytesMax)
+		if len(text) > limits.LabelBytesMax {
+			const format = "the label %q has more than %d bytes: shorten it"
+			return mistake(format, name, limits.LabelBytesMax)
+		}
+		if err := checkText(text); err != nil {
+			return mistake("the label %q: %w", name, err)
 		}
 		count++
 	}
-	if count > labelsMax {
-		return mistake("a transaction has at most %d labels, not %d", labelsMax, count)
+	if count > limits.LabelsMax {
+		return mistake("a transaction has at most %d labels, not %d", limits.LabelsMax, count)
 	}
 	return nil
 }

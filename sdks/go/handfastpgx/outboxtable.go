@@ -2,6 +2,8 @@ package handfastpgx
 
 import (
 	"context"
+	"reflect"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -21,28 +23,35 @@ type querier interface {
 }
 
 // outboxTable uses unnamed statements, which pass any pooler.
-type outboxTable struct {
-	db           querier
-	isAutocommit bool
-}
+type outboxTable struct{ db querier }
 
 func adaptForOutbox(db any) (outboxtable.Table, error) {
-	switch typed := db.(type) {
-	case pgx.Tx:
-		return outboxTable{db: typed}, nil
-	case *pgx.Conn:
-		return outboxTable{db: typed, isAutocommit: typed.PgConn().TxStatus() == statusIdle}, nil
-	case *pgxpool.Conn:
-		return adaptForOutbox(typed.Conn())
-	case *pgxpool.Pool:
-		return outboxTable{db: typed, isAutocommit: true}, nil
+	switch db.(type) {
+	case pgx.Tx, *pgx.Conn, *pgxpool.Conn, *pgxpool.Pool:
+		return outboxTable{db.(querier)}, nil
 	}
 	return nil, nil
 }
 
-func (t outboxTable) IsAutocommit() bool { return t.isAutocommit }
+// isInTransaction reads the status that the server has sent after the last statement.
+func isInTransaction(db querier) bool {
+	switch typed := db.(type) {
+	case *pgx.Conn:
+		return typed.PgConn().TxStatus() != statusIdle
+	case *pgxpool.Conn:
+		return isInTransaction(typed.Conn())
+	case pgx.Tx:
+		// Any other may wrap a block's transaction, which has a guard, and whose Conn panics.
+		path := reflect.Indirect(reflect.ValueOf(typed)).Type().PkgPath()
+		return !strings.HasPrefix(path, "github.com/jackc/pgx/") || isInTransaction(typed.Conn())
+	}
+	return false
+}
 
 func (t outboxTable) Insert(ctx context.Context, request string) error {
+	if !isInTransaction(t.db) {
+		return outboxtable.ErrNoTransaction
+	}
 	_, err := t.db.Exec(ctx, outboxtable.InsertPostgres, pgx.QueryExecModeExec, request)
 	return err
 }

@@ -75,6 +75,21 @@ func ownTransactions(t *testing.T, s *server) map[string]ownTransaction {
 	all := map[string]ownTransaction{
 		"sql": ofSQL(s.pool), "wrapped": ofSQL(wrapped),
 		"gorm": ofGorm(&gorm.Config{}), "prepared": ofGorm(&gorm.Config{PrepareStmt: true}),
+		"wrapped gorm": func(work func(any) error) error {
+			orm := s.gormOn(wrappedPool{s.pool})
+			return orm.Transaction(func(db *gorm.DB) error { return work(db) })
+		},
+		"connection": func(work func(any) error) error {
+			taken := must(s.pool.Conn(ctx))
+			defer taken.Close()
+			must(taken.ExecContext(ctx, "BEGIN"))
+			defer taken.ExecContext(ctx, "ROLLBACK")
+			if err := work(taken); err != nil {
+				return err
+			}
+			_, err := taken.ExecContext(ctx, "COMMIT")
+			return err
+		},
 		"block": func(work func(any) error) error {
 			block := func(_ context.Context, db *sql.Tx, _ *handfast.Tx) error { return work(db) }
 			_, err := s.inSession(ctx, rand.Text(), block)
@@ -146,7 +161,7 @@ func TestDeliveriesAreReadBackAsTheyWereWritten(t *testing.T) {
 		{
 			Resource: "mailer", GID: "mail-1", OrderKey: "ann", Labels: &handfast.Labels{"a": "b"},
 			Message:   handfast.Message{Type: "Paid", CorrelationID: "c", Data: "{{a}}"},
-			Until:     time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC),
+			Until:     time.Date(2020, 1, 2, 3, 4, 5, 0, time.UTC),
 			Retry:     handfast.Retry{Attempts: 1, Within: 2e9, First: 3e9, Cap: 4e9, Call: 5e9},
 			Responses: handfast.Responses{InProgress: []any{"status == 202"}},
 		},
@@ -270,9 +285,9 @@ func TestAMissingOutboxTableNamesItsCure(t *testing.T) {
 	onBoth(t, func(t *testing.T, s *server, gid string) {
 		must(s.pool.Exec("DROP TABLE handfast_outbox"))
 		defer func() { must(0, s.InstallOutbox(t.Context())) }()
-		taken := must(s.pool.Conn(t.Context()))
-		defer taken.Close()
-		err := hf.WithCommit(taken).Cancel(t.Context(), gid, "")
+		tx := must(s.pool.Begin())
+		defer tx.Rollback()
+		err := hf.WithCommit(tx).Cancel(t.Context(), gid, "")
 		check(t, strings.Contains(fmt.Sprint(err), "handfast outbox schema"), err)
 		check(t, errors.Unwrap(err) != nil, err)
 	})

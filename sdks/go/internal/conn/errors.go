@@ -30,6 +30,16 @@ func IsMissingRight(err error) bool {
 	return hasCode(err, func(code string) bool { return code == "42501" || code == "1142" })
 }
 
+// IsOutsideTransaction reports whether a statement on a savepoint has found no transaction.
+func IsOutsideTransaction(err error) bool {
+	return hasCode(err, func(code string) bool { return code == "25P01" || code == "1305" })
+}
+
+// IsNullRefused reports whether MariaDB or MySQL has refused NULL for a column.
+func IsNullRefused(err error) bool {
+	return hasCode(err, func(code string) bool { return code == "1048" })
+}
+
 // NeedsFullBegin reports whether MariaDB has refused a lease's quick_begin, without any effect.
 func NeedsFullBegin(err error) bool {
 	return hasCode(err, func(code string) bool { return code == "1231" || code == "1243" })

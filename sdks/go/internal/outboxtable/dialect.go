@@ -6,52 +6,63 @@ import (
 	"fmt"
 	"reflect"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
 	"weak"
 
 	"handfast/internal/conn"
+	"handfast/internal/sqlconn"
 )
 
-// The dialects of drivers, by the path of their packages.
-var driverDialects = map[string]conn.Dialect{
-	"github.com/jackc/pgx/v5/stdlib": conn.Postgres,
-	"github.com/lib/pq":              conn.Postgres,
-	"github.com/go-sql-driver/mysql": conn.MySQL,
+type serverKind struct {
+	dialect conn.Dialect
+	// It is false also if the server has not been asked.
+	isMariaDB bool
 }
 
-// It has the conn.Dialect of each weak.Pointer[sql.DB] whose server has been asked.
-var poolDialects sync.Map
+// The paths of the drivers' packages.
+var postgresDrivers = []string{"github.com/jackc/pgx/v5/stdlib", "github.com/lib/pq"}
 
-// dialectOf asks the server only if it does not know the driver, as when a tracing library wraps
-// that, and then once for each pool.
-func dialectOf(ctx context.Context, handle SQLHandle) (conn.Dialect, error) {
-	pool := poolOf(handle)
-	if pool == nil {
-		return askServer(ctx, handle)
-	}
-	if dialect, ok := driverDialects[packageOf(pool.Driver())]; ok {
-		return dialect, nil
+// It has the serverKind of each weak.Pointer[sql.DB] whose server has been asked.
+var poolServers sync.Map
+
+// server asks once for each pool, unless that is known to be PostgreSQL's. The pool may be nil.
+func (s SQL) server(ctx context.Context, pool *sql.DB) (serverKind, error) {
+	switch {
+	case s.Dialect == conn.Postgres, s.Dialect != "" && pool == nil:
+		return serverKind{dialect: s.Dialect}, nil
+	case pool == nil:
+		return askServer(ctx, s.Handle)
+	case slices.Contains(postgresDrivers, packageOf(pool.Driver())):
+		return serverKind{dialect: conn.Postgres}, nil
+	case s.Dialect != "" && sqlconn.IsProxy(pool):
+		// Each block has a pool of its own, so the response would not be used again.
+		return serverKind{dialect: s.Dialect}, nil
 	}
 	key := weak.Make(pool)
-	if dialect, ok := poolDialects.Load(key); ok {
-		return dialect.(conn.Dialect), nil
+	if known, ok := poolServers.Load(key); ok {
+		return known.(serverKind), nil
 	}
-	dialect, err := askServer(ctx, handle)
+	server, err := askServer(ctx, s.Handle)
 	if err == nil {
-		poolDialects.Store(key, dialect)
-		runtime.AddCleanup(pool, poolDialects.Delete, any(key))
+		poolServers.Store(key, server)
+		runtime.AddCleanup(pool, poolServers.Delete, any(key))
 	}
-	return dialect, err
+	return server, err
 }
 
 // poolOf reads a private field of a Tx or Conn, as GORM does, since no method leads to the pool.
-// It returns nil if a later Go has no such field.
+// It returns nil for another handle, or if a later Go has no such field.
 func poolOf(handle SQLHandle) *sql.DB {
-	field := reflect.ValueOf(handle).Elem().FieldByName("db")
-	if !field.IsValid() || field.Type() != reflect.TypeFor[*sql.DB]() {
-		return nil
+	switch handle.(type) {
+	case *sql.Tx, *sql.Conn:
+		field := reflect.ValueOf(handle).Elem().FieldByName("db")
+		if field.IsValid() && field.Type() == reflect.TypeFor[*sql.DB]() {
+			return (*sql.DB)(field.UnsafePointer())
+		}
 	}
-	return (*sql.DB)(field.UnsafePointer())
+	return nil
 }
 
 func packageOf(value any) string {
@@ -61,10 +72,10 @@ func packageOf(value any) string {
 	return ""
 }
 
-func askServer(ctx context.Context, handle SQLHandle) (conn.Dialect, error) {
+func askServer(ctx context.Context, handle SQLHandle) (serverKind, error) {
 	var version string
 	if err := handle.QueryRowContext(ctx, "SELECT version()").Scan(&version); err != nil {
-		return "", fmt.Errorf("handfast: the database's kind was not found out: %w", err)
+		return serverKind{}, fmt.Errorf("handfast: the database's kind was not found out: %w", err)
 	}
-	return conn.DialectOf(version), nil
+	return serverKind{conn.DialectOf(version), strings.Contains(version, "MariaDB")}, nil
 }

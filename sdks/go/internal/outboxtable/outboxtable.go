@@ -15,13 +15,19 @@ import (
 const (
 	InsertPostgres = "INSERT INTO handfast_outbox (request) VALUES ($1)"
 	insertMySQL    = "INSERT INTO handfast_outbox (request) VALUES (?)"
-	SelectAll      = "SELECT request FROM handfast_outbox ORDER BY number"
+	// Outside a transaction, the column's NOT NULL fails it, in any sql_mode. An INSERT with a
+	// SELECT and a WHERE would lock the table's AUTO_INCREMENT.
+	insertMariaDB = "INSERT INTO handfast_outbox (request) " +
+		"VALUES (IF(@@in_transaction OR NOT @@autocommit, ?, NULL))"
+	SelectAll = "SELECT request FROM handfast_outbox ORDER BY number"
 )
+
+// ErrNoTransaction says that a row was not inserted, because it would have committed by itself.
+var ErrNoTransaction = errors.New("no transaction is open")
 
 // Table is the table as one handle of the application sees it.
 type Table interface {
-	// IsAutocommit is true only if it is certain that no transaction is open.
-	IsAutocommit() bool
+	// Insert returns ErrNoTransaction unless it is certain that a transaction is open.
 	Insert(ctx context.Context, request string) error
 	// ReadAll returns the requests in the order of their rows.
 	ReadAll(ctx context.Context) ([]string, error)
@@ -41,11 +47,12 @@ func Insert(ctx context.Context, db any, request string) error {
 	if err != nil {
 		return err
 	}
-	if table.IsAutocommit() {
+	if err = table.Insert(ctx, request); errors.Is(err, ErrNoTransaction) {
 		return fmt.Errorf("handfast: this %T is in no transaction, so the request would commit "+
-			"by itself: begin a transaction, and give that to WithCommit", db)
+			"by itself: begin a transaction, and give that to WithCommit. If you have begun one, "+
+			"it has ended, as after a deadlock: run it again", db)
 	}
-	return withCure(table.Insert(ctx, request))
+	return withCure(err)
 }
 
 // ReadAll returns the requests that db sees, in the order of their rows.

@@ -3,8 +3,11 @@ package outboxtable
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
+	"fmt"
 
 	"handfast/internal/conn"
+	"handfast/internal/sqlconn"
 )
 
 // SQLHandle is a pool, a connection or a transaction of database/sql.
@@ -30,25 +33,62 @@ func adaptSQL(db any) (Table, error) {
 	return nil, nil
 }
 
-// IsAutocommit is false for a [sql.Conn], on which the application may have sent BEGIN.
-func (s SQL) IsAutocommit() bool {
-	_, isPool := s.Handle.(*sql.DB)
-	return isPool
-}
-
-func (s SQL) Insert(ctx context.Context, request string) (err error) {
-	dialect := s.Dialect
-	if dialect == "" {
-		if dialect, err = dialectOf(ctx, s.Handle); err != nil {
+// Insert leaves the decision to the server wherever the handle's type is no proof. A [sql.Tx] is
+// none on MariaDB and MySQL, which go on with autocommit after a deadlock or a DDL statement.
+func (s SQL) Insert(ctx context.Context, request string) error {
+	if !canHoldTransaction(s.Handle) {
+		return ErrNoTransaction
+	}
+	pool := poolOf(s.Handle)
+	server, err := s.server(ctx, pool)
+	if err != nil {
+		return err
+	}
+	statement := insertMySQL
+	if server.dialect == conn.Postgres {
+		statement = InsertPostgres
+	}
+	_, isTx := s.Handle.(*sql.Tx)
+	switch {
+	case isTx && server.dialect == conn.Postgres:
+		// After an error, PostgreSQL keeps the transaction, and refuses its statements.
+	case pool != nil && sqlconn.IsProxy(pool):
+		// The block's guard refuses each statement once the transaction has ended.
+	case server.isMariaDB:
+		statement = insertMariaDB
+	default:
+		if err := requireTransaction(ctx, s.Handle); err != nil {
 			return err
 		}
 	}
-	statement := insertMySQL
-	if dialect == conn.Postgres {
-		statement = InsertPostgres
-	}
 	_, err = s.Handle.ExecContext(ctx, statement, request)
+	if statement == insertMariaDB && conn.IsNullRefused(err) {
+		return ErrNoTransaction
+	}
 	return err
+}
+
+// canHoldTransaction is false for a pool, also for one that a plugin of GORM wraps.
+func canHoldTransaction(handle SQLHandle) bool {
+	switch handle.(type) {
+	case *sql.Conn, driver.Tx:
+		return true
+	}
+	return false
+}
+
+// requireTransaction uses a savepoint, because only MariaDB has a variable for this question.
+// Outside a transaction, PostgreSQL refuses the first statement, and MySQL the second.
+func requireTransaction(ctx context.Context, handle SQLHandle) error {
+	const savepoint = "SAVEPOINT handfast_outbox"
+	for _, statement := range []string{savepoint, "RELEASE " + savepoint} {
+		if _, err := handle.ExecContext(ctx, statement); conn.IsOutsideTransaction(err) {
+			return ErrNoTransaction
+		} else if err != nil {
+			return fmt.Errorf("handfast: the check for an open transaction has failed: %w", err)
+		}
+	}
+	return nil
 }
 
 func (s SQL) ReadAll(ctx context.Context) (requests []string, _ error) {
