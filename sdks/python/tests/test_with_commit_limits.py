@@ -110,12 +110,14 @@ def test_text_is_unchanged_in_any_character_set_of_mysql(hf, mysql, charset):
         assert outbox_table.read(db) == [Signal(gid="g", name="paid", data={TEXT: TEXT})]
 
 
-def test_text_is_unchanged_in_a_postgres_database_without_utf_8(hf, postgres):
+@pytest.mark.parametrize("encoding", ["LATIN1", "SQL_ASCII"])
+def test_text_is_unchanged_in_a_postgres_database_without_utf_8(hf, postgres, encoding):
     name = f"py_{uuid.uuid4().hex[:12]}"
-    postgres.run(f"CREATE DATABASE {name} ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
+    postgres.run(f"CREATE DATABASE {name} ENCODING '{encoding}' LOCALE 'C' TEMPLATE template0")
     with contextlib.ExitStack() as stack:
         stack.callback(postgres.run, f"DROP DATABASE {name} WITH (FORCE)")
         db = stack.enter_context(psycopg.connect(postgres.url, dbname=name))
         outbox_table.install(db)
+        db.commit()
         hf.with_commit(db).signal("g", "paid", TEXT)
         assert outbox_table.read(db) == [Signal(gid="g", name="paid", data=TEXT)]

@@ -21,7 +21,8 @@ ENDED = (
 )
 
 _INTO = "INSERT INTO handfast_outbox (request)"
-_BEGAN = "extract(epoch FROM transaction_timestamp())::text"
+# A number, because psycopg returns a text as bytes if the encoding is SQL_ASCII.
+_BEGAN = "(extract(epoch FROM transaction_timestamp()) * 1000000)::bigint"
 # A transaction has an id only if an earlier statement has written, which proves that it is open.
 _IF_WRITTEN = (
     f"WITH inserted AS ({_INTO} SELECT $1::text "
