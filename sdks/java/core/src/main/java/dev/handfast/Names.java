@@ -2,6 +2,7 @@ package dev.handfast;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import dev.handfast.internal.NodeLimits;
 import java.security.MessageDigest;
 import java.security.NoSuchAlgorithmException;
 import java.security.SecureRandom;
@@ -9,7 +10,6 @@ import java.util.HexFormat;
 
 /** The names that the client makes. */
 final class Names {
-  private static final int GID_BYTES_MAX = 64;
   private static final SecureRandom RANDOM = new SecureRandom();
 
   private Names() {}
@@ -27,7 +27,7 @@ final class Names {
       return key;
     }
     String suffix = ":try" + number;
-    int room = GID_BYTES_MAX - suffix.length();
+    int room = NodeLimits.NAME_BYTES_MAX - suffix.length();
     if (key.length() <= room) {
       return key + suffix;
     }

@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Framework;
 import dev.handfast.internal.SagaInternals;
 import dev.handfast.internal.Wire;
 import dev.handfast.internal.jdbc.OutboxConnection;
@@ -53,7 +54,10 @@ public final class WithCommit {
     insert(encoder.signal(gid, name, data));
   }
 
-  /** Aborts a run as {@link Handfast#cancel} does, unless that is too late. */
+  /**
+   * Aborts a run as {@link Handfast#cancel} does, unless that is too late. It shortens a long
+   * reason.
+   */
   public void cancel(String gid, String reason) {
     insert(encoder.cancel(gid, reason));
   }
@@ -84,6 +88,10 @@ public final class WithCommit {
   }
 
   private void insert(String request) {
+    Framework framework = client.threadTransactions.framework;
+    if (framework != null && connection instanceof OutboxConnection.Jdbc(var plain)) {
+      framework.checkNotEnded(plain);
+    }
     connection.write(jdbc -> OutboxTable.insert(jdbc, request));
   }
 }

@@ -21,6 +21,7 @@ public final class Json {
   /** The deepest nesting that is read or written. */
   public static final int DEPTH_MAX = 256;
 
+  private static final String SHORT_ESCAPES = "\b\f\n\r\t";
   private static final int NUMBER_CHARS_MAX = 1000;
   private static final Pattern NUMBER =
       Pattern.compile("-?(?:0|[1-9][0-9]*)(\\.[0-9]+)?([eE][+-]?[0-9]+)?");
@@ -63,26 +64,36 @@ public final class Json {
   /** Writes a tree. */
   public static String write(Object tree) {
     StringBuilder out = new StringBuilder();
-    write(tree, out);
+    write(tree, out, false);
     return out.toString();
   }
 
-  private static void write(Object tree, StringBuilder out) {
+  /**
+   * Writes a tree as the node does when it counts bytes: a line break or tab has two. {@link
+   * #write} must keep its form, because the texts of repeated requests are compared.
+   */
+  public static String writeShortest(Object tree) {
+    StringBuilder out = new StringBuilder();
+    write(tree, out, true);
+    return out.toString();
+  }
+
+  private static void write(Object tree, StringBuilder out, boolean isShortest) {
     String separator = "";
     if (tree instanceof String string) {
-      quote(string, out);
+      quote(string, out, isShortest);
     } else if (tree instanceof Map<?, ?> map) {
       out.append('{');
       for (Map.Entry<?, ?> entry : map.entrySet()) {
-        quote((String) entry.getKey(), out.append(separator));
-        write(entry.getValue(), out.append(':'));
+        quote((String) entry.getKey(), out.append(separator), isShortest);
+        write(entry.getValue(), out.append(':'), isShortest);
         separator = ",";
       }
       out.append('}');
     } else if (tree instanceof Collection<?> items) {
       out.append('[');
       for (Object item : items) {
-        write(item, out.append(separator));
+        write(item, out.append(separator), isShortest);
         separator = ",";
       }
       out.append(']');
@@ -93,13 +104,15 @@ public final class Json {
     }
   }
 
-  private static void quote(String string, StringBuilder out) {
+  private static void quote(String string, StringBuilder out, boolean isShortest) {
     out.append('"');
     for (int i = 0; i < string.length(); ) {
       int point = string.codePointAt(i);
       i += Character.charCount(point);
       if (point == '"' || point == '\\') {
         out.append('\\').append((char) point);
+      } else if (isShortest && point < ' ' && SHORT_ESCAPES.indexOf(point) >= 0) {
+        out.append('\\').append("bfnrt".charAt(SHORT_ESCAPES.indexOf(point)));
       } else if (point < ' ' || Character.getType(point) == Character.SURROGATE) {
         // UTF-8 would turn half a surrogate pair into a question mark. The node refuses it.
         out.append("\\u").append(HexFormat.of().toHexDigits((char) point));

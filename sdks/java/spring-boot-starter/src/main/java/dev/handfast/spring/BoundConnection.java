@@ -60,6 +60,11 @@ final class BoundConnection implements ThreadResource {
     transaction.whenEnded(this::unbind);
   }
 
+  /** Such a holder is on the thread only while its transaction is open. */
+  static boolean isOwnHolder(Object holder) {
+    return holder instanceof ActiveHolder;
+  }
+
   private static boolean isInTransaction(Object holder) {
     return holder instanceof ActiveHolder
         || Boolean.TRUE.equals(

@@ -19,7 +19,6 @@ import org.springframework.context.annotation.ConditionContext;
 import org.springframework.context.annotation.Conditional;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.core.type.AnnotatedTypeMetadata;
-import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.util.function.SingletonSupplier;
 
 /** Makes the WithCommit bean, and the beans of an application that keeps Spring's own manager. */
@@ -44,11 +43,9 @@ final class OutboxConfiguration {
     return source;
   }
 
-  /** Handfast's own manager needs none, because it ends a transaction before the callbacks. */
   @Bean
-  @Conditional(OwnManagerIsOff.class)
-  static TransactionExecutionListener handfastCommitMarker() {
-    return new CommitMarker();
+  static TransactionMarker.Installer handfastTransactionMarkers() {
+    return new TransactionMarker.Installer();
   }
 
   @Bean

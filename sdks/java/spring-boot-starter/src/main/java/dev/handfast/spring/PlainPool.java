@@ -69,7 +69,9 @@ final class PlainPool implements LocalScope {
         return jdbc;
       }
     }
-    return new DataSourceTransactionManager(pool);
+    var own = new DataSourceTransactionManager(pool);
+    TransactionMarker.install(own);
+    return own;
   }
 
   /** The pool and its proxies. */

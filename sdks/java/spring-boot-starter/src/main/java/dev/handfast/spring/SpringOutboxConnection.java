@@ -7,6 +7,7 @@ import dev.handfast.internal.jdbc.OutboxConnection;
 import jakarta.persistence.EntityManager;
 import java.lang.reflect.Method;
 import java.sql.Connection;
+import java.util.List;
 import java.util.Map;
 import java.util.function.Consumer;
 import java.util.function.Function;
@@ -16,6 +17,7 @@ import org.springframework.dao.DataAccessException;
 import org.springframework.dao.support.DataAccessUtils;
 import org.springframework.jdbc.UncategorizedSQLException;
 import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.jdbc.datasource.ConnectionProxy;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.jdbc.support.SQLExceptionSubclassTranslator;
@@ -75,11 +77,45 @@ record SpringOutboxConnection(Supplier<DataSource> source) implements OutboxConn
     } else if (TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
       throw new IllegalTransactionStateException(
           "WithCommit inserts a row, and the transaction is read-only: remove `readOnly`");
-    } else if (!isBoundByManager(TransactionSynchronizationManager.getResource(target()))) {
+    }
+    Object holder = TransactionSynchronizationManager.getResource(target());
+    if (!isBoundByManager(holder)) {
       throw new IllegalTransactionStateException(
           "The thread's transaction is not on the DataSource of this WithCommit: use that "
               + "DataSource's manager, or SpringTransactions.withCommit(client, dataSource)");
+    } else if (hasEnded(holder)) {
+      throw transactionHasEnded();
     }
+  }
+
+  /** For a connection that the application has taken from Spring itself. */
+  static void checkNotEnded(Connection connection) {
+    for (Object resource :
+        List.copyOf(TransactionSynchronizationManager.getResourceMap().values())) {
+      if (resource instanceof ConnectionHolder holder
+          && holder.getConnectionHandle() != null
+          && isBoundByManager(holder)
+          && hasEnded(holder)
+          && isOrWraps(connection, holder.getConnection())) {
+        throw transactionHasEnded();
+      }
+    }
+  }
+
+  private static boolean isOrWraps(Connection outer, Connection inner) {
+    return outer == inner
+        || outer instanceof ConnectionProxy proxy && isOrWraps(proxy.getTargetConnection(), inner);
+  }
+
+  private static boolean hasEnded(Object holder) {
+    return !BoundConnection.isOwnHolder(holder) && !TransactionMarker.isOpen(holder);
+  }
+
+  private static IllegalTransactionStateException transactionHasEnded() {
+    return new IllegalTransactionStateException(
+        "WithCommit needs an open transaction, and this is a callback after a commit or "
+            + "rollback: call it before the commit, or in a method with REQUIRES_NEW whose "
+            + "transaction manager is a bean");
   }
 
   /**

@@ -27,6 +27,6 @@ public final class SpringTransactions {
   static boolean isInOpenTransaction() {
     return TransactionSynchronizationManager.isActualTransactionActive()
         && TransactionSynchronizationManager.isSynchronizationActive()
-        && !CommitMarker.isSet();
+        && !TransactionMarker.hasCommitted();
   }
 }

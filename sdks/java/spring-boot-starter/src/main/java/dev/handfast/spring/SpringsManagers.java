@@ -1,6 +1,7 @@
 package dev.handfast.spring;
 
 import dev.handfast.internal.Framework;
+import java.sql.Connection;
 import java.util.List;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -17,6 +18,11 @@ final class SpringsManagers implements Framework {
   @Override
   public String starter() {
     return "withCommit";
+  }
+
+  @Override
+  public void checkNotEnded(Connection connection) {
+    SpringOutboxConnection.checkNotEnded(connection);
   }
 
   @Override

@@ -1,5 +1,6 @@
 package dev.handfast.tests;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -17,6 +18,7 @@ import dev.handfast.SagaRun;
 import dev.handfast.Template;
 import dev.handfast.WithCommit;
 import dev.handfast.internal.Json;
+import dev.handfast.internal.NodeLimits;
 import dev.handfast.saga.Run;
 import dev.handfast.saga.Saga;
 import dev.handfast.service.Database;
@@ -29,6 +31,7 @@ import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.function.IntConsumer;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
@@ -196,8 +199,8 @@ public class WithCommitTest {
               run.label("a b", "x"),
               run.label("a", "\u00e9".repeat(129)),
               run.input(Map.of("seat", TEMPLATE)),
-              run.input("\uD83D"),
-              run.input("\u00e9".repeat(512 * 1024)))) {
+              run.input(Map.of("a", "\uD83D")),
+              run.input(Map.of("a", "\u00e9".repeat(512 * 1024))))) {
         assertThrows(IllegalArgumentException.class, () -> withCommit.startSaga(bad));
       }
       OutboxDelivery delivery = OutboxDelivery.of("mailer", Message.of("A"));
@@ -216,6 +219,119 @@ public class WithCommitTest {
         assertThrows(IllegalArgumentException.class, bad);
       }
       assertEquals(List.of(), withCommit.requests());
+    }
+  }
+
+  /** Its JSON has this many bytes, although the row has escapes for the first characters. */
+  private static Object sized(int bytes) {
+    String first = "é🦁";
+    return Map.of("a", first + "\n" + "x".repeat(bytes - utf8Bytes("{'a':'\\n'}" + first)));
+  }
+
+  private static int utf8Bytes(String text) {
+    return text.getBytes(UTF_8).length;
+  }
+
+  private static Object nested(int depth) {
+    return depth == 0 ? 1 : Map.of("a", nested(depth - 1));
+  }
+
+  private static void assertLimit(WithCommit table, String cause, IntConsumer writeAboveLimit) {
+    int rows = table.requests().size();
+    var refusal = assertThrows(IllegalArgumentException.class, () -> writeAboveLimit.accept(1));
+    assertTrue(refusal.getMessage().contains(cause), refusal.getMessage());
+    writeAboveLimit.accept(0);
+    assertEquals(rows + 1, table.requests().size());
+  }
+
+  @Test
+  void eachLimitOfTheNodeIsKeptExactly() throws SQLException {
+    try (Connection db = begin(databases().get(0))) {
+      WithCommit table = hf.withCommit(db);
+      SagaRun run = SagaRun.of("a");
+      Message message = Message.of("A");
+      OutboxDelivery delivery = OutboxDelivery.of("a", message);
+      Duration delayMax = Duration.ofMillis(NodeLimits.DELAY_MS_MAX);
+      String key = "x".repeat(NodeLimits.KEY_BYTES_MAX);
+      assertLimit(
+          table,
+          "`input` has",
+          over -> table.startSaga(run.input(sized(NodeLimits.INPUT_BYTES_MAX + over))));
+      assertLimit(
+          table,
+          "`data` has",
+          over -> table.signal("a", "a", sized(NodeLimits.SIGNAL_DATA_BYTES_MAX + over)));
+      assertLimit(
+          table,
+          "nested",
+          over -> table.startSaga(run.input(nested(NodeLimits.DEPTH_MAX - 1 + over))));
+      assertLimit(
+          table,
+          "nested",
+          over -> table.deliver("a", message.data(nested(NodeLimits.DEPTH_MAX - 2 + over))));
+      assertLimit(table, "`delay`", over -> table.startSaga(run.delay(delayMax.plusMillis(over))));
+      assertLimit(
+          table, "`delay`", over -> table.deliver(delivery.delay(delayMax.plusMillis(over))));
+      assertLimit(
+          table,
+          "`until`",
+          over ->
+              table.deliver(delivery.until(Instant.now().plus(delayMax.plusDays(2L * over - 1)))));
+      assertLimit(
+          table,
+          "signal",
+          over -> table.signal("a", "x".repeat(NodeLimits.NAME_BYTES_MAX + over), null));
+      assertLimit(table, "`type`", over -> table.deliver("a", Message.of(key + "x".repeat(over))));
+      assertLimit(
+          table, "`subject`", over -> table.deliver("a", message.subject("x".repeat(1 - over))));
+      assertLimit(table, "`key`", over -> table.deliver("a", message.key("x" + "\n".repeat(over))));
+      assertLimit(
+          table, "`order_key`", over -> table.deliver(delivery.orderKey(key + "x".repeat(over))));
+      assertLimit(
+          table,
+          "JSON object",
+          over -> table.startSaga(run.input(over == 0 ? Map.of() : List.of())));
+      int room =
+          NodeLimits.REQUEST_BYTES_MAX
+              - "{'deliver':'a','message':{'type':'A','data':'\\u00e9'}}".length();
+      assertLimit(
+          table,
+          "the request has",
+          over -> table.deliver("a", message.data("é" + "x".repeat(room + over))));
+    }
+  }
+
+  @Test
+  void aLongReasonIsShortenedBetweenCharacters() throws SQLException {
+    try (Connection db = begin(databases().get(0))) {
+      hf.withCommit(db).cancel("a", "a" + "🦁".repeat(1 << 18));
+      hf.withCommit(db).cancel("a", "cut \uD83E");
+      assertEquals(
+          List.of("a" + "🦁".repeat((NodeLimits.REASON_BYTES_MAX - 1) / 4), "cut ?"),
+          hf.withCommit(db).requests().stream()
+              .map(row -> ((Map<?, ?>) Json.parse(row.json())).get("reason"))
+              .toList());
+    }
+  }
+
+  @Test
+  void textArrivesUnchangedInAnyCharacterSet() throws SQLException {
+    String text = "Zoë Łoś 🦁 \0 \\ \u2028";
+    TestDatabase database = databases().get(1);
+    for (String charset : List.of("latin1", "utf8mb3")) {
+      database.execute("DELETE FROM handfast_outbox");
+      try (Connection db = database.plain().getConnection()) {
+        db.createStatement().execute("SET NAMES " + charset + ", sql_mode = ''");
+        db.setAutoCommit(false);
+        hf.withCommit(db).signal("a", "a", Map.of(text, text));
+        db.commit();
+      }
+      try (Connection db = database.pool().getConnection()) {
+        String row = hf.withCommit(db).requests().getFirst().json();
+        assertEquals(Map.of(text, text), ((Map<?, ?>) Json.parse(row)).get("data"));
+      }
+      assertEquals(
+          0, database.number("SELECT length(request) - char_length(request) FROM handfast_outbox"));
     }
   }
 

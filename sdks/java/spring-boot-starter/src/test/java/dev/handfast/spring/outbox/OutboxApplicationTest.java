@@ -20,8 +20,10 @@ import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.hibernate.SessionFactory;
 import org.junit.jupiter.api.AfterEach;
@@ -41,6 +43,7 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.core.io.DefaultResourceLoader;
 import org.springframework.jdbc.BadSqlGrammarException;
+import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
@@ -48,6 +51,7 @@ import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -86,6 +90,20 @@ class OutboxApplicationTest {
       Saga<Booking> saga = Saga.of("booking", 1, Booking.class);
       saga.external("charge", call -> {});
       return saga;
+    }
+  }
+
+  static class DeclaredJdbcManager {
+    @Bean
+    PlatformTransactionManager transactionManager(DataSource source) {
+      return new DataSourceTransactionManager(source);
+    }
+  }
+
+  static class DeclaredJpaManager {
+    @Bean
+    PlatformTransactionManager transactionManager(EntityManagerFactory factory) {
+      return new JpaTransactionManager(factory);
     }
   }
 
@@ -170,6 +188,28 @@ class OutboxApplicationTest {
     assertEquals(3, ofEntities.requests().size());
   }
 
+  @ParameterizedTest
+  @ValueSource(classes = {DeclaredJdbcManager.class, DeclaredJpaManager.class})
+  void itJoinsADeclaredManager(Class<?> configuration) throws SQLException {
+    application.sources(configuration);
+    start(POSTGRES);
+    assertJoinsOnlyOpenTransactions();
+    WithCommit ofEntities = context.getBean(Handfast.class).withCommit(entities());
+    afterEachEnd(() -> assertThrows(IllegalStateException.class, () -> ofEntities.cancel("a", "")));
+  }
+
+  @Test
+  void itJoinsAManagerThatIsNoBean() throws SQLException {
+    application.resourceLoader(new DefaultResourceLoader(new WithoutJpa()));
+    start(POSTGRES);
+    transactions =
+        new TransactionTemplate(
+            new DataSourceTransactionManager(context.getBean(DataSource.class)));
+    transactions.executeWithoutResult(status -> withCommit.cancel("a", ""));
+    assertRefusedAfterTheEnd();
+    assertEquals(1, withCommit.requests().size());
+  }
+
   @Test
   void itJoinsHandfastsManagerToo() throws SQLException {
     start(POSTGRES, "--handfast.transaction-manager=true");
@@ -221,6 +261,75 @@ class OutboxApplicationTest {
     assertThrows(IllegalTransactionStateException.class, () -> withCommit.cancel("a", ""));
   }
 
+  private void assertRefusedAfterTheEnd() {
+    afterEachEnd(this::assertRefused);
+    // A @Transactional method takes part in the transaction that has ended.
+    afterEachEnd(() -> transactions.executeWithoutResult(status -> assertRefused()));
+    afterEachEnd(
+        () -> assertThrows(IllegalTransactionStateException.class, this::cancelOnConnection));
+    transactions.executeWithoutResult(
+        status -> {
+          cancelOnConnection();
+          status.setRollbackOnly();
+        });
+  }
+
+  private void cancelOnConnection() {
+    ConnectionCallback<Void> cancel =
+        connection -> {
+          context.getBean(Handfast.class).withCommit(connection).cancel("a", "");
+          return null;
+        };
+    context.getBean(JdbcTemplate.class).execute(cancel);
+  }
+
+  /** Runs the check in the callbacks after a commit, a rollback, and a commit that has failed. */
+  private void afterEachEnd(Runnable check) {
+    // Spring only logs what `afterCompletion` throws.
+    List<Object> results = new ArrayList<>();
+    TransactionSynchronization late =
+        new TransactionSynchronization() {
+          @Override
+          public int getOrder() {
+            return HIGHEST_PRECEDENCE;
+          }
+
+          @Override
+          public void afterCommit() {
+            afterCompletion(STATUS_COMMITTED);
+          }
+
+          @Override
+          public void afterCompletion(int status) {
+            try {
+              check.run();
+              results.add("passed");
+            } catch (AssertionError | RuntimeException e) {
+              results.add(e);
+            }
+          }
+        };
+    TransactionSynchronization veto =
+        new TransactionSynchronization() {
+          @Override
+          public void beforeCommit(boolean isReadOnly) {
+            throw new ArithmeticException();
+          }
+        };
+    Consumer<TransactionSynchronization> register =
+        TransactionSynchronizationManager::registerSynchronization;
+    transactions.executeWithoutResult(status -> register.accept(late));
+    transactions.executeWithoutResult(
+        status -> {
+          register.accept(late);
+          status.setRollbackOnly();
+        });
+    assertThrows(
+        ArithmeticException.class,
+        () -> transactions.executeWithoutResult(status -> List.of(late, veto).forEach(register)));
+    assertEquals(List.of("passed", "passed", "passed", "passed"), results);
+  }
+
   private void assertJoinsOnlyOpenTransactions() {
     book("A1");
     transactions.executeWithoutResult(
@@ -234,15 +343,22 @@ class OutboxApplicationTest {
     var readOnly = new TransactionTemplate(transactions.getTransactionManager());
     readOnly.setReadOnly(true);
     readOnly.executeWithoutResult(status -> assertRefused());
-    TransactionSynchronization late =
-        new TransactionSynchronization() {
-          @Override
-          public void afterCommit() {
-            assertRefused();
-          }
-        };
-    transactions.executeWithoutResult(
-        status -> TransactionSynchronizationManager.registerSynchronization(late));
+    if (transactions.getTransactionManager() instanceof HandfastTransactionManager) {
+      // Under this manager, a method that a callback calls gets a new transaction.
+      afterEachEnd(this::assertRefused);
+    } else {
+      assertRefusedAfterTheEnd();
+    }
+    var fresh = new TransactionTemplate(transactions.getTransactionManager());
+    fresh.setPropagationBehavior(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
+    afterEachEnd(
+        () ->
+            fresh.executeWithoutResult(
+                status -> {
+                  withCommit.cancel("a", "");
+                  assertEquals(2, withCommit.requests().size());
+                  status.setRollbackOnly();
+                }));
     var elsewhere =
         new DataSourceTransactionManager(new DriverManagerDataSource(database.jdbcUrl()));
     new TransactionTemplate(elsewhere)
