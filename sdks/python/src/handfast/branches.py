@@ -244,6 +244,7 @@ class Adds(Delivers[R]):
         signal: str | None = None,
         signals: Sequence[str] | None = None,
         accept: str | None = None,
+        unused: wire.Unused | None = None,
         within: Time | None = None,
         delay: Time | None = None,
         until: datetime | str | Template | None = None,
@@ -254,12 +255,13 @@ class Adds(Delivers[R]):
         If the signal does not come `within` that time, or `until` then, the transaction aborts,
         unless `on_timeout="continue"`. The first of several `signals` gives the output
         `{"signal": …, "data": …}`. Signals for which the expression `accept` is false are ignored.
+        A late or second signal from an outbox row waits for an operator, unless `unused="drop"`.
         """
         if isinstance(signals, str):
             raise TypeError("`signals` is a list of names: for one, use `signal`")
         fields.update(signals=None if signals is None else list(signals), accept=accept)
         times = {"within": within, "delay": delay, "until": until}
-        return self._add(name, None, kind="wait", signal=signal, **times, **fields)
+        return self._add(name, None, kind="wait", signal=signal, unused=unused, **times, **fields)
 
     @_reports_failure
     def keys(

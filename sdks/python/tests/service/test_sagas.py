@@ -282,6 +282,15 @@ def test_the_role_write_recognises_every_spelling(database, tmp_path, postgres, 
                 assert mounted(database, saga).register(hf) == []
 
 
+def test_a_wait_can_drop_the_signals_that_it_does_not_take():
+    saga = new_saga()
+    saga.wait("paid", signal="paid", within="1d", unused="drop")
+    saga.wait("sent", signal="sent", within="1d")
+    paid, sent = saga.definition()["branches"]
+    assert paid["unused"] == "drop"
+    assert "unused" not in sent
+
+
 def test_mistakes_in_a_declaration_name_their_cause(database):
     saga = new_saga()
 

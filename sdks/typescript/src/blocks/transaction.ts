@@ -68,6 +68,7 @@ type Wait = Fields<
   | "signal"
   | "signals"
   | "accept"
+  | "unused"
   | Duration<"within" | "delay">
   | "on_timeout"
   | "until"

@@ -31,7 +31,7 @@ const FIELDS = {
     compensation confirm delay delay_ms events expect fence for_each if isolation keys kind
     limit lock_timeout lock_timeout_ms message name no_return on_exhausted on_refusal on_timeout
     order_key poll read reply_within reply_within_ms require resource responses signal signals sql
-    statement_timeout statement_timeout_ms try until when within within_ms without_output`),
+    statement_timeout statement_timeout_ms try until unused when within within_ms without_output`),
   queue: words("key concurrency"),
   limit: words("concurrency rate"),
   retry: words("attempts call call_ms cap cap_ms first first_ms within within_ms"),

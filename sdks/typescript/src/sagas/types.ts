@@ -186,7 +186,7 @@ type WaitTime = "delay" | "delay_ms" | "within" | "within_ms" | "until";
 /** The fields of a wait that leave the type of its output alone. */
 export type WaitFields = Pick<
   Branch,
-  WaitTime | "signal" | "signals" | "accept" | "require" | "after"
+  WaitTime | "signal" | "signals" | "accept" | "unused" | "require" | "after"
 >;
 
 /** A way in which a test makes a function fail. */

@@ -90,6 +90,13 @@ test("a mistake in a declaration names its cause", () => {
   assert.throws(() => step.mount(one()), /declared twice/);
 });
 
+test("a wait can drop the signals that it does not take", () => {
+  const [wait] = draft().wait("paid", { signal: "paid", unused: "drop" }).definition().branches;
+  assert.equal(wait?.unused, "drop");
+  // @ts-expect-error The compiler finds it first.
+  assert.throws(() => draft().wait("paid", { signal: "paid", unsed: "drop" }), /write `unused`/);
+});
+
 test("plain strings stay text, and a step's retry keeps what it does not name", () => {
   const body = { text: template`${"{{a}}"}`, value: template("{{a}}") };
   const [own, foreign] = draft()
