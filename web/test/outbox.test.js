@@ -105,3 +105,11 @@ it("a row that is no JSON gets a new request", { skip }, async ({ page, stage, o
   await stage.reaches(gid, "committed");
   await stage.reaches("b-2", "committed");
 });
+
+it("a dropped row does not say that it happened", { skip }, async ({ stage, open, sees }) => {
+  const gid = await insertBadRow(stage, "not wanted");
+  const dropped = { branch: "request", outcome: "committed", reason: "a test" };
+  await stage.api(`POST /v1/transactions/${gid}:resolve`, dropped);
+  await open(`/transactions/${gid}`);
+  await sees("The row had no effect.");
+});

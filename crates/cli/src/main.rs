@@ -89,7 +89,7 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
             #[cfg(not(feature = "demos"))]
             Command::Check(_) => unreachable!("clap wants what to check"),
             Command::Tables { database } => Ok(cmd::tables::run(database, output)),
-            Command::Outbox(args) => Ok(cmd::outbox::run(&args, output)),
+            Command::Outbox(args) => cmd::outbox::run(args, output).await,
             Command::Barrier(args) => cmd::barrier::run(args, output).await,
             Command::Completions { shell } => Ok(cmd::generate::completions(shell, output)),
             Command::Man { dir } => cmd::generate::man(&dir),

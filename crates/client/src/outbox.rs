@@ -40,7 +40,10 @@ pub use self::{
 pub use crate::wire::outbox::{MYSQL_SCHEMA, POSTGRES_SCHEMA, Request};
 use crate::{
     Handfast,
-    wire::outbox::{Cancel, Signal},
+    wire::{
+        limits::REASON_BYTES_MAX,
+        outbox::{Cancel, Signal},
+    },
 };
 
 /// Why a request is not in the table, or the table was not read.
@@ -50,6 +53,9 @@ pub enum Error {
     /// The request is wrong. No statement has failed, so the transaction can go on.
     #[error("the request for the outbox table is invalid: {0}")]
     Invalid(String),
+    /// The connection has no transaction, so the request would commit alone. Nothing is written.
+    #[error("`with_commit` needs a transaction: begin one, and write the order in it too")]
+    NoTransaction,
     /// The database has no table `handfast_outbox`.
     #[error("the outbox table is missing: create it with the SQL of `handfast outbox schema`: {0}")]
     MissingTable(#[source] Box<dyn StdError + Send + Sync>),
@@ -71,8 +77,6 @@ crate::debug::by_name!([] WithCommit<'_>);
 impl Handfast {
     /// Requests that take effect if and only if the transaction of `db` commits. This neither
     /// begins nor ends a transaction, and sends nothing to the node.
-    ///
-    /// On a connection without a transaction, each request commits at once.
     pub fn with_commit<'c>(&self, db: impl Connection + 'c) -> WithCommit<'c> {
         WithCommit { handfast: self.clone(), db: Box::new(db) }
     }
@@ -96,13 +100,15 @@ impl WithCommit<'_> {
         insert(&mut *self.db, Request::Signal(signal)).await
     }
 
-    /// Cancels a run, unless that is too late. Its history shows `reason`, which may be empty.
+    /// Cancels a run, unless that is too late. Its history shows `reason`, which may be empty. A
+    /// long one is shortened.
     ///
     /// # Errors
     /// The cancellation is not in the table.
     pub async fn cancel(&mut self, gid: &str, reason: &str) -> Result<(), Error> {
         let mut cancel = Cancel::default();
         cancel.gid = gid.into();
+        let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
         cancel.reason = (!reason.is_empty()).then(|| reason.into());
         insert(&mut *self.db, Request::Cancel(cancel)).await
     }

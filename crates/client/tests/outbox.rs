@@ -6,7 +6,10 @@ use handfast_client::{
     Call, Handfast, Message, Outcome, Retry,
     outbox::{self, Error, MYSQL_SCHEMA, POSTGRES_SCHEMA, Request, WithCommit},
     template,
-    wire::{Responses, outbox::REQUEST_BYTES_MAX},
+    wire::{
+        Responses,
+        limits::{DEPTH_MAX, INPUT_BYTES_MAX, REQUEST_BYTES_MAX, SIGNAL_DATA_BYTES_MAX},
+    },
     worker::Saga,
 };
 use handfast_testkit::free_address;
@@ -79,9 +82,13 @@ macro_rules! sqlx_case {
             run(async move {
                 let hf = client_without_node();
                 let mut db = <$connection>::connect(&url).await.unwrap();
+                raw_sql("BEGIN").execute(&mut db).await.unwrap();
                 let missing = hf.with_commit(&mut db).cancel("b-1", "").await;
                 assert!(matches!(missing, Err(Error::MissingTable(_))), "{missing:?}");
+                raw_sql("ROLLBACK").execute(&mut db).await.unwrap();
                 raw_sql($schema).execute(&mut db).await.unwrap();
+                let alone = hf.with_commit(&mut db).cancel("b-1", "").await;
+                assert!(matches!(alone, Err(Error::NoTransaction)), "{alone:?}");
 
                 let mut tx = db.begin().await.unwrap();
                 write_each_kind(hf.with_commit(&mut tx)).await;
@@ -112,9 +119,13 @@ fn tokio_postgres() {
         let (mut db, socket) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
         tokio::spawn(socket);
         db.batch_execute(&search_path).await.unwrap();
+        db.batch_execute("BEGIN").await.unwrap();
         let missing = hf.with_commit(&db).cancel("b-1", "").await;
         assert!(matches!(missing, Err(Error::MissingTable(_))), "{missing:?}");
+        db.batch_execute("ROLLBACK").await.unwrap();
         db.batch_execute(POSTGRES_SCHEMA).await.unwrap();
+        let alone = hf.with_commit(&db).cancel("b-1", "").await;
+        assert!(matches!(alone, Err(Error::NoTransaction)), "{alone:?}");
 
         let tx = db.transaction().await.unwrap();
         write_each_kind(hf.with_commit(&tx)).await;
@@ -169,11 +180,26 @@ fn a_bad_request_is_refused_and_leaves_the_transaction_usable() {
         assert_invalid(outbox.deliver("r", "POST /").delay(MINUTE).until("x").await, "both");
         assert_invalid(outbox.message("r", Message::new("", 1)).await, "`type`");
 
-        let longest = "x".repeat(REQUEST_BYTES_MAX - r#"{"cancel":"g","reason":""}"#.len());
-        assert_invalid(outbox.cancel("gg", &longest).await, "bytes");
-        outbox.cancel("g", &longest).await.unwrap();
+        let deep = (0..DEPTH_MAX).fold(json!(1), |inner, _| json!([inner]));
+        assert_invalid(outbox.signal("g", "paid", &deep).await, "recursion");
+        let long_delay = outbox.start_saga("s", "g", &()).delay(MINUTE * 60 * 24 * 367);
+        assert_invalid(long_delay.await, "the delay");
+        let data = "x".repeat(SIGNAL_DATA_BYTES_MAX - 1);
+        assert_invalid(outbox.signal("g", "paid", &data).await, "the signal's data");
+        let input = |bytes| json!({ "a": "x".repeat(bytes - r#"{"a":""}"#.len()) });
+        assert_invalid(outbox.start_saga("s", "g", &input(INPUT_BYTES_MAX + 1)).await, "the input");
+        let body = Call::post("/").body("é".repeat(REQUEST_BYTES_MAX / 6));
+        assert_invalid(outbox.deliver("r", body).await, "bytes");
+
+        outbox.start_saga("s", "g", &input(INPUT_BYTES_MAX)).await.unwrap();
+        outbox.signal("g", "paid", &deep[0]).await.unwrap();
+        outbox.cancel("g", &"€".repeat(REQUEST_BYTES_MAX)).await.unwrap();
         drop(outbox);
-        assert_eq!(outbox::requests(&mut tx).await.unwrap().len(), 1);
+        let requests = outbox::requests(&mut tx).await.unwrap();
+        let [_, _, Request::Cancel(cancel)] = &requests[..] else { panic!("{}", requests.len()) };
+        assert_eq!(cancel.reason, Some("€".repeat(341)));
+        let texts = sqlx::query_scalar::<_, String>("SELECT request FROM handfast_outbox");
+        assert!(texts.fetch_all(&mut *tx).await.unwrap().iter().all(|text| text.is_ascii()));
     });
 }
 
@@ -183,6 +209,7 @@ fn a_wait_allows_for_a_run_that_has_not_appeared_and_a_node_that_is_down() {
     let url = url_with_table(&bed);
     run(async move {
         let mut db = PgConnection::connect(&url).await.unwrap();
+        raw_sql("BEGIN").execute(&mut db).await.unwrap();
         let run = client_without_node().with_commit(&mut db).start_saga("s", None, &()).await;
         let run = run.unwrap();
         assert_eq!(json!(outbox::requests(&mut db).await.unwrap())[0]["gid"], run.gid());

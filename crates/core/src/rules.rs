@@ -50,6 +50,9 @@ pub struct Rules {
     /// The driver ignores signals for which this expression is false. No state machine reads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepts: Option<String>,
+    /// Whether the driver drops the signals that a wait does not take. No state machine reads it.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub drops_unused: bool,
     /// For a step or reservation: whether a certain refusal skips it, instead of aborting the run.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub continues_on_refusal: bool,

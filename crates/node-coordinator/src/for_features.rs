@@ -37,6 +37,17 @@ impl Coordinator {
         self.0.runs().now_ms()
     }
 
+    /// The longest that a timer waits for the outbox tables, in ms.
+    #[doc(hidden)]
+    pub const OUTBOX_HOLD_MS_MAX: u64 = crate::runs::outbox_time::OUTBOX_HOLD_MS_MAX;
+
+    /// Lets the timers up to this time fire: the signals and cancellations that the outbox tables
+    /// had then have reached their runs.
+    #[doc(hidden)]
+    pub fn note_outboxes_read(&self, to_ms: u64) {
+        self.0.runs().note_outboxes_read(to_ms);
+    }
+
     #[doc(hidden)]
     pub fn telemetry(&self) -> &Telemetry {
         self.0.telemetry()

@@ -24,6 +24,7 @@ use super::{
     },
     leases::{AskLease, CheckLeased, RecordLeased},
     recovery::{Differences, EndedBranches, Inquire, ListOpenRuns, ListResources, ServerChanged},
+    runs::outbox_time::OutboxesReadTo,
     transactions::Transactions,
 };
 
@@ -46,6 +47,9 @@ impl Transactions {
             AskLease::NAME => serve(body, |it| isolation.leases().ask_lease_here(it)).await,
             RepliesReadTo::NAME => {
                 serve(body, |it: RepliesReadTo| ready(Ok(it.at(resources)))).await
+            }
+            OutboxesReadTo::NAME => {
+                serve(body, |_: OutboxesReadTo| ready(Ok(parts.runs().outboxes_read_to_ms()))).await
             }
             AskEvents::NAME => serve(body, |it| resources.ask_events(it)).await,
             ChangeEvents::NAME => serve(body, |it| resources.change_events(it)).await,

@@ -26,7 +26,7 @@ use handfast_core::{
 use handfast_node_base::{
     platform::{
         cluster::{
-            node_calls::{Call, To},
+            node_calls::{Call, Members, To},
             ownership::{ClusterRole, Ownership},
             scatter_gather::{Gathered, PATIENCE, Part, gather_of},
         },
@@ -68,6 +68,11 @@ impl Role {
 
     pub(crate) fn tasks(&self) -> &Tasks {
         &self.tasks
+    }
+
+    /// The way to the owner, unless this is the owner or the only node.
+    pub(crate) fn members_if_share(&self) -> Option<&Members> {
+        if let ClusterRole::Share(members) = self.ownership.role() { Some(members) } else { None }
     }
 
     /// Refuses new transactions from now on, and ends the waits for the right to act.

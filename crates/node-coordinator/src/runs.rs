@@ -9,6 +9,7 @@ mod callers;
 pub(super) mod damaged;
 mod erasure;
 pub(super) mod loss;
+pub(super) mod outbox_time;
 pub(super) mod sleep;
 mod stream_reads;
 mod table;
@@ -65,6 +66,8 @@ pub(crate) struct Runs {
     loss: Loss,
     /// The transactions that do not go on here, because their records are damaged.
     damaged_gids: Mutex<BTreeSet<Arc<str>>>,
+    /// See [`outbox_time`].
+    outboxes_read_to_ms: Mutex<u64>,
 }
 
 /// Whether an input starts or ends a plain two-phase commit. Only the decision of such a
@@ -151,6 +154,7 @@ impl Runs {
             results: ReturnedRows::default(),
             loss,
             damaged_gids: Mutex::default(),
+            outboxes_read_to_ms: Mutex::new(u64::MAX),
         });
         unread.iter().for_each(|gid| runs.note_damaged(gid));
         damaged::watch(&runs, &mut recovered.partition);

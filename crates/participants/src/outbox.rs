@@ -36,7 +36,28 @@ pub struct OutboxRow {
     pub age_ms: u64,
     pub(crate) bytes: usize,
     /// `None` if the row is set aside.
-    pub request: Option<String>,
+    pub request: Option<Vec<u8>>,
+}
+
+/// The rows that a read asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum WantedRows {
+    /// All of them.
+    All,
+    /// The signals and cancellations, and other rows whose text has the same words.
+    SignalsAndCancellations,
+}
+
+impl WantedRows {
+    /// What follows another condition in SQL.
+    pub(crate) fn condition(self) -> &'static str {
+        match self {
+            Self::All => "",
+            Self::SignalsAndCancellations => {
+                r#"AND (request LIKE '%"signal"%' OR request LIKE '%"cancel"%')"#
+            }
+        }
+    }
 }
 
 /// The first rows above a floor, by their numbers.
@@ -45,6 +66,8 @@ pub struct OutboxPage {
     pub rows: Vec<OutboxRow>,
     /// Whether further rows may follow.
     pub is_full: bool,
+    /// Whether the rows are the oldest instead, because the table's numbers have begun again.
+    pub is_by_time: bool,
 }
 
 /// What is in the table up to some number.
@@ -77,7 +100,8 @@ pub enum OutboxFault {
     /// Another cluster drains it.
     #[error(
         "the table belongs to the cluster `{0}`; if that one drains it no more, hand it over with \
-         `DELETE FROM handfast_outbox_owner`"
+         `DELETE FROM handfast_outbox_owner`; this cluster then runs the rows that are in \
+         `handfast_outbox`, so first delete those of a copied database"
     )]
     OtherOwner(String),
     /// Anything else, such as a lost connection.
@@ -116,6 +140,16 @@ impl OutboxTable {
     /// # Errors
     /// The table cannot be drained.
     pub async fn open(settings: &Settings, limits: RowLimits) -> Result<Self, OutboxFault> {
+        let mut table = Self::connect(settings, limits).await?;
+        let statement_timeout = table.statement_timeout;
+        let cluster = settings.cluster.to_string();
+        match ask!(table, statement_timeout, claim(&cluster))? {
+            owner if owner == cluster => Ok(table),
+            owner => Err(OutboxFault::OtherOwner(owner)),
+        }
+    }
+
+    async fn connect(settings: &Settings, limits: RowLimits) -> Result<Self, OutboxFault> {
         let statement_timeout = settings.statement_timeout;
         let connect = async {
             Ok(match settings.url.starts_with("postgres") {
@@ -124,19 +158,27 @@ impl OutboxTable {
             })
         };
         let server = in_time(settings.connect_timeout + statement_timeout, connect).await?;
-        let mut table = Self { server, limits, statement_timeout };
-        let cluster = settings.cluster.to_string();
-        match ask!(table, statement_timeout, claim(&cluster))? {
-            owner if owner == cluster => Ok(table),
-            owner => Err(OutboxFault::OtherOwner(owner)),
-        }
+        Ok(Self { server, limits, statement_timeout })
+    }
+
+    /// For a database whose table the node does not drain: warns if that has rows, and no owner.
+    pub async fn check_unread(settings: &Settings, limits: RowLimits) -> Option<Finding> {
+        let mut table = Self::connect(settings, limits).await.ok()?;
+        let survey = table.survey(i64::MAX).await.ok()?;
+        let has_rows = survey.first_takeable.is_some() || survey.oldest_aside_ms.is_some();
+        (has_rows && survey.owner.is_none()).then(|| {
+            let message = "the table `handfast_outbox` has rows, and no cluster reads it";
+            let cure =
+                format!("set `resources.{}.outbox = true`; those rows then run", settings.name);
+            Finding::new(Level::Warning, "outbox_unread", message, cure)
+        })
     }
 
     /// Checks whether the table can be drained. It deletes no row.
     pub async fn check(settings: &Settings, limits: RowLimits) -> Finding {
         let tried = async {
             let mut table = Self::open(settings, limits).await?;
-            table.read(i64::MAX).await?;
+            table.read(i64::MAX, WantedRows::All).await?;
             ask!(table, table.statement_timeout, check())
         };
         let (code, fault) = match tried.await {
@@ -170,9 +212,22 @@ impl OutboxTable {
     ///
     /// # Errors
     /// The database could not be asked.
-    pub async fn read(&mut self, floor: i64) -> Result<OutboxPage, OutboxFault> {
+    pub async fn read(
+        &mut self,
+        floor: i64,
+        wanted: WantedRows,
+    ) -> Result<OutboxPage, OutboxFault> {
         // After a connection the floor is 0, so a read may have as far to walk as a survey.
-        let mut rows = ask!(self, SURVEY_TIMEOUT, read(floor))?;
+        let mut rows = ask!(self, SURVEY_TIMEOUT, read(floor, wanted))?;
+        let mut is_by_time = false;
+        // MariaDB and MySQL never give a number below that of a row.
+        if let (OutboxConnection::Postgres(server), WantedRows::All) = (&self.server, wanted)
+            && let Some(oldest) =
+                in_time(SURVEY_TIMEOUT, server.read_if_renumbered(floor, &rows, self.limits))
+                    .await?
+        {
+            (rows, is_by_time) = (oldest, true);
+        }
         let mut is_full = rows.len() == PAGE_ROWS;
         let mut long = Vec::new();
         let mut long_bytes = 0;
@@ -195,14 +250,13 @@ impl OutboxTable {
             for (number, id, request) in
                 ask!(self, self.statement_timeout, requests(&long, bytes_max))?
             {
-                if let Ok(at) = rows.binary_search_by_key(&number, |row| row.number)
-                    && rows[at].id == id
+                if let Some(row) = rows.iter_mut().find(|row| row.number == number && row.id == id)
                 {
-                    rows[at].request = Some(request);
+                    row.request = Some(request);
                 }
             }
         }
-        Ok(OutboxPage { rows, is_full })
+        Ok(OutboxPage { rows, is_full, is_by_time })
     }
 
     /// Deletes rows whose requests are stored.
@@ -255,7 +309,7 @@ impl OutboxRow {
         (number, id): (i64, String),
         age_ms: i64,
         bytes: i64,
-        request: Option<String>,
+        request: Option<Vec<u8>>,
     ) -> Self {
         let age_ms = age_ms.try_into().unwrap_or(0);
         Self { number, id, age_ms, bytes: bytes.try_into().unwrap_or(usize::MAX), request }

@@ -27,7 +27,7 @@ use crate::{
     clock::Clock,
     inbox::{Inbox, Job, JobFn},
     partition::{Addressed, Effects, Partition, Refused, Staged},
-    timers::Kind,
+    timers::{Kind, Moment},
     worker::Worker,
 };
 
@@ -149,6 +149,28 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
     /// [`CROWD`].
     pub fn arm_at(&self, at_ms: u64, stream: Arc<str>, timer: M::Timer) -> Armed {
         self.0.arm(Kind::At, at_ms, stream, timer)
+    }
+
+    /// As [`Driver::arm_at`], for a timer that inputs from before its time must precede. It also
+    /// waits until [`Driver::set_read_to`] has reached its time.
+    pub fn arm_after_reads(&self, at_ms: u64, stream: Arc<str>, timer: M::Timer) -> Armed {
+        self.0.arm(Kind::AfterReads, at_ms, stream, timer)
+    }
+
+    /// Says up to which time of day the inputs from outside have arrived. At first, all have.
+    pub fn set_read_to(&self, at_ms: u64) {
+        let mut queues = self.0.lock();
+        let moment = Moment { now: Instant::now(), clock: &self.0.clock, is_crowded: false };
+        let before = queues.timers.next(moment);
+        queues.timers.read_to_ms = at_ms;
+        if queues.timers.next(moment).is_some_and(|next| before.is_none_or(|it| next < it)) {
+            self.0.tell(queues);
+        }
+    }
+
+    /// Whether a timer is due but for [`Driver::set_read_to`].
+    pub fn waits_for_reads(&self) -> bool {
+        self.0.lock().timers.waits_for_reads(&self.0.clock)
     }
 
     /// The partition's clock.

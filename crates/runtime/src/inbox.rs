@@ -200,7 +200,7 @@ impl<M: Machine, L> Queues<M, L> {
         let (Self { timers, answers, stopping, .. }, mut due) = (self, Vec::new());
         timers.fire(Kind::Timeout, moment, |stream, timer| answers.push_back(input(stream, timer)));
         if !*stopping {
-            for kind in [Kind::Pause, Kind::At] {
+            for kind in [Kind::Pause, Kind::At, Kind::AfterReads] {
                 timers.fire(kind, moment, |stream, timer| due.push(input(stream, timer)));
             }
         }

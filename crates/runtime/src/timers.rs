@@ -31,9 +31,11 @@ pub(crate) enum Kind {
     Pause,
     /// The time of day.
     At,
+    /// The time of day, as far as [`Timers::read_to_ms`] has reached it.
+    AfterReads,
 }
 
-const KINDS: [Kind; 3] = [Kind::Timeout, Kind::Pause, Kind::At];
+const KINDS: [Kind; 4] = [Kind::Timeout, Kind::Pause, Kind::At, Kind::AfterReads];
 
 /// A timer that was armed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,7 +59,7 @@ impl Armed {
 
     /// Its time of day in ms since 1970, if it was armed for one.
     pub fn at_ms(self) -> Option<u64> {
-        (self.kind() == Kind::At).then_some(self.due_us / 1_000)
+        self.kind().is_time_of_day().then_some(self.due_us / 1_000)
     }
 
     fn left_at(self, now_us: u64) -> Duration {
@@ -70,6 +72,10 @@ impl Armed {
 }
 
 impl Kind {
+    fn is_time_of_day(self) -> bool {
+        matches!(self, Self::At | Self::AfterReads)
+    }
+
     fn now_us(self, now: Instant, clock: &Clock) -> u64 {
         self.time_us(now, clock.skipped_ms(), || clock.now_ms())
     }
@@ -78,14 +84,14 @@ impl Kind {
         match self {
             Self::Timeout => steady_us(now),
             Self::Pause => steady_us(now).saturating_add(skipped_ms.saturating_mul(1_000)),
-            Self::At => now_ms().saturating_mul(1_000),
+            Self::At | Self::AfterReads => now_ms().saturating_mul(1_000),
         }
     }
 
     /// When a timer is due that is armed now. `ms` is the time of day, or else the time from now.
     pub fn due_us(self, ms: u64, clock: &Clock) -> u64 {
         let from_us = match self {
-            Self::At => 0,
+            Self::At | Self::AfterReads => 0,
             // Rounded up, so that it is never early.
             Self::Timeout | Self::Pause => self.now_us(Instant::now(), clock).saturating_add(1),
         };
@@ -95,12 +101,14 @@ impl Kind {
 
 /// Timers that become a `T`, each for a stream.
 pub(crate) struct Timers<T> {
-    by_kind: [BTreeMap<Armed, (Arc<str>, T)>; 3],
+    by_kind: [BTreeMap<Armed, (Arc<str>, T)>; 4],
     armed: u64,
-    /// When timers at a time of day fired last.
-    fired: Option<Instant>,
+    /// When the timers of each kind fired last.
+    fired: [Option<Instant>; 4],
     /// Until then, only timeouts fire. See [`Driver::hold_timers`](crate::Driver::hold_timers).
     pub held_until: Option<Instant>,
+    /// See [`Driver::arm_after_reads`](crate::Driver::arm_after_reads).
+    pub read_to_ms: u64,
 }
 
 /// What decides whether a timer fires.
@@ -140,12 +148,24 @@ impl<T> Timers<T> {
         }
     }
 
-    /// Whether the time of a pause, or a time of day, has come, even if its timer is held back.
+    /// Whether the time of a pause, or a time of day, has come, even if its timer is held back for
+    /// another cause than reads.
     pub fn has_due(&self, clock: &Clock) -> bool {
-        [Kind::Pause, Kind::At].into_iter().any(|kind| {
-            let first = self.by_kind[kind as usize].first_key_value();
-            first.is_some_and(|(first, _)| first.left_on(clock).is_zero())
-        })
+        let is_due = |first: &Armed| first.left_on(clock).is_zero();
+        KINDS[1..].iter().any(|kind| self.first(*kind).is_some_and(is_due))
+    }
+
+    /// Whether the time of a timer has come that waits for reads.
+    pub fn waits_for_reads(&self, clock: &Clock) -> bool {
+        let first = self.by_kind[Kind::AfterReads as usize].first_key_value();
+        self.first(Kind::AfterReads).is_none()
+            && first.is_some_and(|(first, _)| first.left_on(clock).is_zero())
+    }
+
+    /// The earliest timer of a kind, unless it waits for reads.
+    fn first(&self, kind: Kind) -> Option<&Armed> {
+        let (first, _) = self.by_kind[kind as usize].first_key_value()?;
+        (kind != Kind::AfterReads || first.due_us / 1_000 <= self.read_to_ms).then_some(first)
     }
 
     /// The time until the next timer fires, if no clock jumps.
@@ -154,8 +174,8 @@ impl<T> Timers<T> {
     }
 
     fn wait(&self, kind: Kind, Moment { now, clock, is_crowded }: Moment) -> Option<Duration> {
-        let (first, _) = self.by_kind[kind as usize].first_key_value()?;
-        let fired = self.fired.filter(|_| is_crowded && kind == Kind::At);
+        let first = self.first(kind)?;
+        let fired = self.fired[kind as usize].filter(|_| is_crowded && kind.is_time_of_day());
         let held_until = self.held_until.filter(|_| kind != Kind::Timeout);
         let not_before = held_until.max(fired.map(|fired| fired + CROWDED_EVERY));
         let held = not_before.map(|at| at.saturating_duration_since(now));
@@ -168,10 +188,11 @@ impl<T> Timers<T> {
         if self.wait(kind, moment) != Some(Duration::ZERO) {
             return;
         }
-        if kind == Kind::At {
-            self.fired = Some(moment.now);
+        self.fired[kind as usize] = Some(moment.now);
+        let mut now_us = kind.now_us(moment.now, moment.clock);
+        if kind == Kind::AfterReads {
+            now_us = now_us.min(self.read_to_ms.saturating_mul(1_000));
         }
-        let now_us = kind.now_us(moment.now, moment.clock);
         let most = if kind == Kind::Timeout { usize::MAX } else { TIMERS_PER_TURN };
         for _ in 0..most {
             let first = self.by_kind[kind as usize].first_entry();
@@ -184,6 +205,12 @@ impl<T> Timers<T> {
 
 impl<T> Default for Timers<T> {
     fn default() -> Self {
-        Self { by_kind: Default::default(), armed: 0, fired: None, held_until: None }
+        Self {
+            by_kind: Default::default(),
+            armed: 0,
+            fired: [None; 4],
+            held_until: None,
+            read_to_ms: u64::MAX,
+        }
     }
 }

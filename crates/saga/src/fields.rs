@@ -57,6 +57,7 @@ pub fn is_plain(branch: &Branch) -> bool {
         && branch.signal.is_none()
         && branch.signals.is_none()
         && branch.accept.is_none()
+        && branch.unused.is_none()
         && branch.for_each.is_none()
         && branch.at_once.is_none()
         && branch.on_refusal.is_none()
@@ -142,6 +143,7 @@ fn wait(branch: &Branch) -> Result<(), Fault> {
     if branch.signal.is_none() && branch.signals.is_none() {
         let of_signal = [
             ("accept", branch.accept.is_some()),
+            ("unused", branch.unused.is_some()),
             ("within", branch.within_ms.is_some()),
             ("on_timeout", branch.on_timeout.is_some()),
         ];
@@ -176,6 +178,7 @@ fn no_wait(branch: &Branch) -> Result<(), Fault> {
         ("signal", branch.signal.is_some()),
         ("signals", branch.signals.is_some()),
         ("accept", branch.accept.is_some()),
+        ("unused", branch.unused.is_some()),
         ("within", branch.within_ms.is_some()),
         ("on_timeout", branch.on_timeout.is_some()),
         ("delay", is_early && branch.delay_ms.is_some()),

@@ -122,7 +122,7 @@ fn wrong_plans() -> Vec<(Json, &'static str)> {
             "missing_input",
         ),
         (input(json!([])), "bad_input"),
-        (input(json!({ "a": "x".repeat(65_536) })), "bad_input"),
+        (input(json!({ "a": "x".repeat(512 * 1024) })), "bad_input"),
         (retry(json!({ "attempts": 0 })), "retry_out_of_range"),
         (retry(json!({ "attempts": 1_001 })), "retry_out_of_range"),
         (retry(json!({ "call_ms": 60_001 })), "retry_out_of_range"),

@@ -299,6 +299,14 @@ macro_rules! branch_methods {
                 self
             }
 
+            /// Drops a late or second signal from an outbox row, which would wait for an operator.
+            pub fn drop_unused(mut self) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.unused = Some($crate::Unused::Drop);
+                }
+                self
+            }
+
             /// Ignores signals for which this expression in CEL is false. It can read `signal`,
             /// `data` and `input`.
             pub fn accept(mut self, expression: &str) -> Self {

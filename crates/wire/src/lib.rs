@@ -30,6 +30,7 @@ mod items;
 pub mod join;
 mod key;
 mod labels;
+pub mod limits;
 mod list;
 mod lock;
 mod login;

@@ -9,7 +9,7 @@ pub const REQUEST_BYTES_MAX: usize = 1024 * 1024;
 pub const INPUT_BYTES_MAX: usize = 512 * 1024;
 /// The most bytes of a signal's data, as JSON without white space.
 pub const SIGNAL_DATA_BYTES_MAX: usize = 64 * 1024;
-/// The most lists and objects of a request that are within each other, with the request itself.
+/// The deepest nesting of lists and objects, with the request itself.
 pub const DEPTH_MAX: usize = 127;
 /// The most bytes of a cancellation's reason. A longer one is shortened.
 pub const REASON_BYTES_MAX: usize = 1024;

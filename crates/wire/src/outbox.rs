@@ -8,10 +8,8 @@ use serde::{Deserialize, Serialize, de::IgnoredAny};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
+pub use crate::limits::REQUEST_BYTES_MAX;
 use crate::{Call, Labels, Message, RawJson, Responses, Retry, labels::read_labels};
-
-/// The longest request that the node reads. A longer one stays in the table.
-pub const REQUEST_BYTES_MAX: usize = 1024 * 1024;
 
 /// The statements that create the tables in PostgreSQL.
 pub const POSTGRES_SCHEMA: &str = include_str!("outbox/postgres.sql");

@@ -106,6 +106,16 @@ pub enum OnTimeout {
     Continue,
 }
 
+/// What happens to a signal from an outbox row that its wait does not take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Unused {
+    /// It is dropped.
+    Drop,
+}
+
 /// Sends a signal to a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]

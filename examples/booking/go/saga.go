@@ -83,7 +83,7 @@ func quote(ctx context.Context, db pgx.Tx, call *bookingCall) (price int, err er
 			EXISTS (SELECT FROM tickets WHERE seat = seats.id)
 		FROM bookings JOIN seats ON seats.id = seat WHERE bookings.id = $1`,
 		call.Input.ID).Scan(&price, &isCancelled, &isTaken)
-	// After an outage, the run can begin before the node has read its cancellation.
+	// A run can leave its queue before the node has read its cancellation.
 	if isCancelled {
 		return 0, handfast.Refuse("cancelled")
 	}

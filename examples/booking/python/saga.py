@@ -37,7 +37,7 @@ booking = Saga(
 
 @booking.transaction(compensation="easy")
 def quote(input: BookingInput, db: Session) -> int:
-    # After an outage, the run can begin before the node has read its cancellation.
+    # A run can leave its queue before the node has read its cancellation.
     if db.get_one(Booking, input.id).status == "cancelling":
         raise Refused("cancelled")
     if db.scalar(select(Ticket.booking).where(Ticket.seat == input.seat)):

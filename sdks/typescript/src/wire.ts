@@ -486,6 +486,11 @@ export type Branch = {
    * With `signal`, it is the timeout.
    */
   until?: string;
+  /**
+   * What happens to a late or second signal from an outbox row. If absent, it waits for an
+   * operator.
+   */
+  unused?: Unused;
   /** After which decision a delivery is made; `committed` if absent. */
   when?: When;
   /** `within_ms` with a unit, such as `3d`, or a template over the input. */
@@ -3924,6 +3929,9 @@ export type UnguardedSession = {
   /** In place of the session's `prepare`. */
   prepare: Array<string>;
 };
+
+/** What happens to a signal from an outbox row that its wait does not take. */
+export type Unused = "drop";
 
 /** Whether everything is well. */
 export type Verdict = "well" | "watch" | "act";

@@ -2,6 +2,8 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use super::{Confirm, Node};
+
 #[derive(Args)]
 pub struct Outbox {
     #[command(subcommand)]
@@ -15,6 +17,18 @@ pub enum OutboxCommand {
         /// The application's database.
         #[arg(long = "for", value_name = "DATABASE")]
         database: OutboxDatabase,
+    },
+    /// Drop a row that is stuck, so that it never takes effect.
+    Drop {
+        #[command(flatten)]
+        node: Node,
+        /// The gid of the transaction that keeps the row.
+        gid: String,
+        /// Why, such as "refunded by hand"; kept in the log.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }
 

@@ -2,20 +2,26 @@
 
 use handfast_client::wire::outbox::{MYSQL_SCHEMA, OutboxStatus, POSTGRES_SCHEMA};
 
+use super::{client, tx};
 use crate::{
     args::{Outbox, OutboxCommand, OutboxDatabase},
-    exit::Exit,
+    exit::{Exit, Failure},
     output::{Output, clean, span, table},
 };
 
-pub fn run(args: &Outbox, output: &Output) -> Exit {
-    let OutboxCommand::Schema { database } = args.command;
+pub async fn run(args: Outbox, output: &Output) -> Result<Exit, Failure> {
+    let database = match args.command {
+        OutboxCommand::Schema { database } => database,
+        OutboxCommand::Drop { node, gid, reason, confirm } => {
+            return tx::drop_row(&client(&node)?, &gid, reason, confirm, output).await;
+        }
+    };
     let schema = match database {
         OutboxDatabase::Postgres => POSTGRES_SCHEMA,
         OutboxDatabase::Mysql => MYSQL_SCHEMA,
     };
     output.data(&schema, |schema| (*schema).into());
-    Exit::Ok
+    Ok(Exit::Ok)
 }
 
 /// Empty if the node drains no table. The cause of a blocked one is among the lines above.

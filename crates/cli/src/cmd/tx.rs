@@ -4,6 +4,7 @@ mod begin;
 mod dry_run;
 mod list;
 mod many;
+mod outbox_row;
 mod restart;
 mod show;
 mod waits;
@@ -14,8 +15,11 @@ use handfast_client::{
     wire::{self, Branch, TransactionView},
 };
 
-pub(super) use self::show::details::{labels_text, step_name};
 use self::{list::waits_for, word::Word};
+pub(super) use self::{
+    outbox_row::drop_row,
+    show::details::{labels_text, step_name},
+};
 use super::{client, confirm, file, saga};
 use crate::{
     args::{Confirm, Told, Tx, TxCommand},

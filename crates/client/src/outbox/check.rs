@@ -7,14 +7,13 @@ use crate::{
     transactions::strings::has_template,
     wire::{
         Labels, RawJson,
-        outbox::{Delivery, REQUEST_BYTES_MAX, Start},
+        limits::{
+            DELAY_MS_MAX, INPUT_BYTES_MAX, KEY_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX,
+            NAME_BYTES_MAX, REQUEST_BYTES_MAX, SIGNAL_DATA_BYTES_MAX,
+        },
+        outbox::{Delivery, Start},
     },
 };
-
-const NAME_BYTES_MAX: usize = 64;
-const LABELS_MAX: usize = 8;
-/// For the text of a label, and for an order key.
-const TEXT_BYTES_MAX: usize = 256;
 
 /// A value as JSON with all its digits; `None` for null.
 pub(super) fn json_of(what: &str, value: &impl Serialize) -> Result<Option<RawJson>, Error> {
@@ -32,25 +31,55 @@ pub(super) fn text_of(request: &Request) -> Result<String, String> {
                     value itself"
             .into());
     }
-    if text.len() > REQUEST_BYTES_MAX {
-        return Err(format!(
-            "it has {} bytes, and the limit is {REQUEST_BYTES_MAX}: store the data elsewhere, and \
-             send its key",
-            text.len()
-        ));
-    }
-    // It is checked as the node will read it.
+    let stored = in_ascii(&text);
+    check_size("it", &stored, REQUEST_BYTES_MAX)?;
+    // It is checked as the node will read it, which refuses values that are nested too deeply.
+    serde_json::from_str::<serde_json::Value>(&text).map_err(|why| why.to_string())?;
     match Request::parse(&text)? {
         Request::Start(start) => check_start(&start)?,
         Request::Signal(signal) => {
             check_name("the gid", &signal.gid)?;
             check_name("the signal", &signal.name)?;
+            let data = signal.data.as_ref().map_or("", RawJson::text);
+            check_size("the signal's data", data, SIGNAL_DATA_BYTES_MAX)?;
         }
         Request::Cancel(cancel) => check_name("the gid", &cancel.gid)?,
         Request::Deliver(delivery) => check_delivery(&delivery)?,
         _ => {}
     }
-    Ok(text)
+    Ok(stored)
+}
+
+/// The same JSON in ASCII, which every character set of a connection can carry.
+fn in_ascii(json: &str) -> String {
+    let mut ascii = String::with_capacity(json.len());
+    for unit in json.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => ascii.push(byte.into()),
+            _ => ascii += &format!("\\u{unit:04x}"),
+        }
+    }
+    ascii
+}
+
+fn check_size(what: &str, json: &str, bytes_max: usize) -> Result<(), String> {
+    if json.len() <= bytes_max {
+        return Ok(());
+    }
+    Err(format!(
+        "{what} has {} bytes, and the limit is {bytes_max}: store the data elsewhere, and send its \
+         key",
+        json.len()
+    ))
+}
+
+fn check_delay(delay_ms: Option<u64>) -> Result<(), String> {
+    match delay_ms {
+        Some(ms) if ms > DELAY_MS_MAX => {
+            Err(format!("the delay is {ms} ms, and the limit is {DELAY_MS_MAX}"))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn check_start(start: &Start) -> Result<(), String> {
@@ -62,6 +91,8 @@ fn check_start(start: &Start) -> Result<(), String> {
     if start.input.as_ref().is_some_and(|input| !input.text().starts_with('{')) {
         return Err("the input must be an object in JSON, such as a struct".into());
     }
+    check_size("the input", start.input.as_ref().map_or("", RawJson::text), INPUT_BYTES_MAX)?;
+    check_delay(start.delay_ms)?;
     check_labels(&start.labels)
 }
 
@@ -72,12 +103,13 @@ fn check_delivery(delivery: &Delivery) -> Result<(), String> {
         return Err("it has both `delay` and `until`: remove one".into());
     }
     let fits =
-        |key: &str| (1..=TEXT_BYTES_MAX).contains(&key.len()) && !key.contains(char::is_control);
+        |key: &str| (1..=KEY_BYTES_MAX).contains(&key.len()) && !key.contains(char::is_control);
     if !delivery.order_key.as_deref().is_none_or(fits) {
         return Err(format!(
-            "`order_key` must be 1 to {TEXT_BYTES_MAX} bytes, without control characters"
+            "`order_key` must be 1 to {KEY_BYTES_MAX} bytes, without control characters"
         ));
     }
+    check_delay(delivery.delay_ms)?;
     check_labels(&delivery.labels)
 }
 
@@ -90,10 +122,10 @@ fn check_labels(labels: &Labels) -> Result<(), String> {
     }
     for (name, text) in kept {
         check_name("the label", name)?;
-        if text.len() > TEXT_BYTES_MAX {
+        if text.len() > LABEL_BYTES_MAX {
             let bytes = text.len();
             return Err(format!(
-                "the label `{name}` has {bytes} bytes, and the limit is {TEXT_BYTES_MAX}"
+                "the label `{name}` has {bytes} bytes, and the limit is {LABEL_BYTES_MAX}"
             ));
         }
     }

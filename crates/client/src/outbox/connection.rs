@@ -13,6 +13,11 @@ const MYSQL_INSERT: &str = "INSERT INTO handfast_outbox (request) VALUES (?)";
 const SELECT: &str = "SELECT request FROM handfast_outbox ORDER BY number";
 /// The SQLSTATE of a missing table in PostgreSQL, and in MariaDB and MySQL.
 const MISSING_TABLE: [&str; 2] = ["42P01", "42S02"];
+/// Fails without a transaction. The drivers know only of those that they have begun themselves, and
+/// miss a plain `BEGIN` or a session branch.
+const NEEDS_TRANSACTION: &str = "SAVEPOINT handfast_outbox; RELEASE SAVEPOINT handfast_outbox";
+/// The SQLSTATE of that failure in PostgreSQL, and in MariaDB and MySQL.
+const NO_TRANSACTION: [&str; 2] = ["25P01", "42000"];
 
 /// A transaction, or a connection on which one is open, at PostgreSQL, MariaDB or MySQL.
 ///
@@ -40,21 +45,36 @@ fn failed(sqlstate: Option<String>, error: impl StdError + Send + Sync + 'static
     }
 }
 
-/// A connection is never refused for having no transaction: sqlx counts only those that it has
-/// begun itself, and misses a plain `BEGIN` or a session branch.
+fn failed_check(sqlstate: Option<String>, error: impl StdError + Send + Sync + 'static) -> Error {
+    match sqlstate.is_some_and(|state| NO_TRANSACTION.contains(&state.as_str())) {
+        true => Error::NoTransaction,
+        false => Error::Database(error.into()),
+    }
+}
+
 #[cfg(any(feature = "barrier-sqlx-mysql", feature = "barrier-sqlx-postgres"))]
 mod sqlx_drivers {
-    use super::{BoxFuture, Connection, Driver, Error, SELECT, failed};
+    use super::{
+        BoxFuture, Connection, Driver, Error, NEEDS_TRANSACTION, SELECT, failed, failed_check,
+    };
 
     /// A macro, because a generic implementation would have more trait bounds than code.
     macro_rules! driver {
-        ($db:ty, $connection:ty, $insert:expr) => {
+        ($db:ty, $connection:ty, $insert:expr, $is_postgres:expr) => {
             impl Connection for &mut $db {}
 
             impl Driver for &mut $db {
                 fn insert(&mut self, request: String) -> BoxFuture<'_, Result<(), Error>> {
                     let connection: &mut $connection = self;
                     Box::pin(async move {
+                        // A deadlock ends a transaction of MariaDB or MySQL, unknown to sqlx.
+                        if !($is_postgres && sqlx::Connection::is_in_transaction(connection)) {
+                            let checked = sqlx::Executor::execute(
+                                &mut *connection,
+                                sqlx::raw_sql(NEEDS_TRANSACTION),
+                            );
+                            checked.await.map_err(|error| failed_check(sqlstate(&error), error))?;
+                        }
                         let insert = sqlx::query($insert).bind(request).persistent(false);
                         insert.execute(connection).await.map(drop).map_err(error_of)
                     })
@@ -72,17 +92,25 @@ mod sqlx_drivers {
     }
 
     #[cfg(feature = "barrier-sqlx-postgres")]
-    driver!(sqlx::PgConnection, sqlx::PgConnection, super::POSTGRES_INSERT);
+    driver!(sqlx::PgConnection, sqlx::PgConnection, super::POSTGRES_INSERT, true);
     #[cfg(feature = "barrier-sqlx-postgres")]
-    driver!(sqlx::Transaction<'_, sqlx::Postgres>, sqlx::PgConnection, super::POSTGRES_INSERT);
+    driver!(
+        sqlx::Transaction<'_, sqlx::Postgres>,
+        sqlx::PgConnection,
+        super::POSTGRES_INSERT,
+        true
+    );
     #[cfg(feature = "barrier-sqlx-mysql")]
-    driver!(sqlx::MySqlConnection, sqlx::MySqlConnection, super::MYSQL_INSERT);
+    driver!(sqlx::MySqlConnection, sqlx::MySqlConnection, super::MYSQL_INSERT, false);
     #[cfg(feature = "barrier-sqlx-mysql")]
-    driver!(sqlx::Transaction<'_, sqlx::MySql>, sqlx::MySqlConnection, super::MYSQL_INSERT);
+    driver!(sqlx::Transaction<'_, sqlx::MySql>, sqlx::MySqlConnection, super::MYSQL_INSERT, false);
 
     fn error_of(error: sqlx::Error) -> Error {
-        let sqlstate = error.as_database_error().and_then(|error| error.code());
-        failed(sqlstate.map(Into::into), error)
+        failed(sqlstate(&error), error)
+    }
+
+    fn sqlstate(error: &sqlx::Error) -> Option<String> {
+        error.as_database_error().and_then(|error| error.code()).map(Into::into)
     }
 }
 
@@ -90,13 +118,20 @@ mod sqlx_drivers {
 mod tokio_postgres_driver {
     use tokio_postgres::{Client, Transaction, types::Type};
 
-    use super::{BoxFuture, Connection, Driver, Error, POSTGRES_INSERT, SELECT, failed};
+    use super::{
+        BoxFuture, Connection, Driver, Error, NEEDS_TRANSACTION, POSTGRES_INSERT, SELECT, failed,
+        failed_check,
+    };
 
     impl Connection for &Client {}
 
     impl Driver for &Client {
         fn insert(&mut self, request: String) -> BoxFuture<'_, Result<(), Error>> {
-            Box::pin(insert(self, request))
+            Box::pin(async move {
+                let checked = self.batch_execute(NEEDS_TRANSACTION).await;
+                checked.map_err(|error| failed_check(sqlstate(&error), error))?;
+                insert(self, request).await
+            })
         }
 
         fn select(&mut self) -> BoxFuture<'_, Result<Vec<String>, Error>> {
@@ -127,6 +162,10 @@ mod tokio_postgres_driver {
     }
 
     fn error_of(error: tokio_postgres::Error) -> Error {
-        failed(error.code().map(|state| state.code().into()), error)
+        failed(sqlstate(&error), error)
+    }
+
+    fn sqlstate(error: &tokio_postgres::Error) -> Option<String> {
+        error.code().map(|state| state.code().into())
     }
 }

@@ -38,6 +38,9 @@ pub(crate) struct ChangeTransaction {
     by: String,
     #[serde(rename = "word")]
     command: ForwardedCommand,
+    /// The time by which a signal is judged, if that is not its arrival.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sent_ms: Option<u64>,
 }
 
 /// A request that is forwarded to the holder of a transaction.
@@ -80,7 +83,13 @@ impl ForwardedCommand {
     /// The call that brings this command to the holder. Its response is that of the `ScopedApi`
     /// method with the command's name.
     pub(super) fn to(self, gid: &str, by: &str) -> (To, ChangeTransaction) {
-        (To::holder_of(gid), ChangeTransaction { gid: gid.into(), by: by.into(), command: self })
+        self.sent_at(u64::MAX, gid, by)
+    }
+
+    pub(super) fn sent_at(self, sent_ms: u64, gid: &str, by: &str) -> (To, ChangeTransaction) {
+        let sent_ms = Some(sent_ms).filter(|ms| *ms < u64::MAX);
+        let call = ChangeTransaction { gid: gid.into(), by: by.into(), command: self, sent_ms };
+        (To::holder_of(gid), call)
     }
 }
 
@@ -98,7 +107,7 @@ impl ShowTransaction {
 impl ChangeTransaction {
     /// Runs at the holder, and carries the command out there.
     pub(crate) async fn at(self, all: ScopedApi<'_>) -> Result<HolderResponse, Problem> {
-        let Self { gid, by, command } = self;
+        let Self { gid, by, command, sent_ms } = self;
         all.api.role.check_holds([&*gid])?;
         match command {
             ForwardedCommand::Begin { mut wanted, trace, labels, written, scope } => {
@@ -108,7 +117,8 @@ impl ChangeTransaction {
                 encode_response(scoped.begin(*wanted, &trace, &Unlimited).await)
             }
             ForwardedCommand::Signal(signal) => {
-                encode_response(all.signal(&gid, signal, &by).await)
+                let sent = (&signal, sent_ms.unwrap_or(u64::MAX));
+                encode_response(all.signal_sent_at(&gid, sent, &by).await)
             }
             ForwardedCommand::Reply(reply) => encode_response(all.reply(&gid, reply, &by).await),
             ForwardedCommand::Bulk { command, scope } => encode_response(

@@ -42,6 +42,13 @@ pub struct ScopedApi<'a> {
     pub(super) trace: Option<&'a Trace>,
 }
 
+impl<'a> ScopedApi<'a> {
+    /// The same, with other limits for what a request contains.
+    pub fn with_rules(self, rules: &'a Rules) -> Self {
+        Self { rules, ..self }
+    }
+}
+
 /// What decides whether a transaction is in a scope, besides its gid.
 pub(super) struct SagaAndResources {
     saga: Option<String>,

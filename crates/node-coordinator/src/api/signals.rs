@@ -55,14 +55,29 @@ impl ScopedApi<'_> {
         signal: wire::SendSignal,
         by: &str,
     ) -> Result<wire::Acknowledgement, Problem> {
+        self.signal_sent_at(gid, (&signal, u64::MAX), by).await
+    }
+
+    /// As [`Self::signal`], for a signal that is judged by the time at which it was sent.
+    ///
+    /// # Errors
+    /// As for [`Self::signal`].
+    pub async fn signal_sent_at(
+        self,
+        gid: &str,
+        (signal, sent_ms): (&wire::SendSignal, u64),
+        by: &str,
+    ) -> Result<wire::Acknowledgement, Problem> {
         let sent = async {
             self.check_transaction(gid).await?;
-            let forwarded = |()| ForwardedCommand::Signal(signal.clone()).to(gid, by);
-            let here = |()| self.signal_here(gid, &signal, by);
+            let forwarded = |()| ForwardedCommand::Signal(signal.clone()).sent_at(sent_ms, gid, by);
+            let here = |()| self.signal_here(gid, (signal, sent_ms), by);
             self.api.role.run_or_forward((), forwarded, here).await
         };
         match sent.await {
-            Err(refusal) => Box::pin(self.signal_newest_try(gid, &signal, by, refusal)).await,
+            Err(refusal) => {
+                Box::pin(self.signal_newest_try(gid, (signal, sent_ms), by, refusal)).await
+            }
             receipt => receipt,
         }
     }
@@ -70,11 +85,11 @@ impl ScopedApi<'_> {
     async fn signal_here(
         self,
         gid: &str,
-        signal: &wire::SendSignal,
+        (signal, sent_ms): (&wire::SendSignal, u64),
         by: &str,
     ) -> Result<wire::Acknowledgement, Problem> {
         let data = bounded("data", compact(&signal.data))?;
-        let now_ms = self.arrival_ms(gid);
+        let now_ms = self.arrival_ms(gid).min(sent_ms);
         let known = self.api.runs.known(gid).await?;
         // The run was restarted. Its machine would take the signal for a repeat of one that it has
         // got, so the signal must go to the next try.

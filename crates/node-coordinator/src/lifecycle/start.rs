@@ -112,6 +112,7 @@ struct StartSettings {
     spans: Spans,
     ownership: Ownership,
     call_rules: CallRules,
+    has_outboxes: bool,
 }
 
 impl Lifecycle {
@@ -149,6 +150,7 @@ impl Lifecycle {
             owns_tasks: false,
             ownership: context.ownership.clone(),
             call_rules,
+            has_outboxes: config.resources.iter().any(|one| one.outbox),
         })
     }
 
@@ -172,6 +174,7 @@ impl Lifecycle {
             owns_tasks: true,
             ownership: Ownership::default(),
             call_rules: CallRules::default(),
+            has_outboxes: false,
         })
     }
 
@@ -194,6 +197,9 @@ impl Lifecycle {
         let of_runs = roles::runs_settings(&ownership, limits, settings.hold);
         let role = Arc::new(Role::new(ownership, tasks));
         let (runs, loaded) = Runs::open((&role, &telemetry), log, of_runs)?;
+        if settings.has_outboxes {
+            runs.wait_for_outboxes();
+        }
         let resources = Arc::new(Resources::new(Arc::clone(&runs)));
         let leases = Leases::open(&resources, settings.documents_for_leases, settings.retention)?;
         let (isolation, execution) =

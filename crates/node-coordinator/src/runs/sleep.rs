@@ -210,6 +210,11 @@ impl Runs {
         self.driver.arm_at(at_ms, Arc::clone(gid), NO_OP_TIMER)
     }
 
+    /// As [`Runs::wake_at`], but not before the outbox tables are read up to that time.
+    pub(crate) fn wake_after_outboxes(&self, gid: &Arc<str>, at_ms: u64) -> Armed {
+        self.driver.arm_after_reads(at_ms, Arc::clone(gid), NO_OP_TIMER)
+    }
+
     /// Lets a run sleep, and returns the timers to disarm; `None` if a restart would lose
     /// something, or comes too soon.
     fn fall_asleep(&self, gid: &str, known: &Known, live: &Live) -> Option<Vec<Armed>> {
@@ -264,8 +269,13 @@ impl Runs {
     pub(crate) async fn skip(self: &Arc<Self>, ms: u64, hold: Duration) -> Result<u64, Rejected> {
         // Inputs that came before must arm their timers by the old time.
         self.ask_unless_store_is_down(|_| ()).await?;
+        // So must the rows of outbox tables, and the skipped time has no rows.
+        let is_read = ms > 0 && self.has_read_outboxes().await;
         self.driver.hold_timers(hold);
         self.driver.skip(ms);
+        if is_read {
+            self.note_outboxes_read(self.now_ms());
+        }
         Ok(self.now_ms())
     }
 

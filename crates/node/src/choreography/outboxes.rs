@@ -4,14 +4,22 @@
 //! A row is deleted only after its request is in the log, and storing a request again changes
 //! nothing. So each committed row takes effect once, whenever the node or the database stops.
 
+mod ahead;
 mod drain;
 mod pages;
+mod reader;
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Instant,
+};
 
 use handfast_core::id::Cluster;
 use handfast_node_base::{
-    config::Config,
+    config::{Config, Resource},
     platform::{context::Context, scope::Scope},
 };
 use handfast_node_coordinator::{Coordinator, finding};
@@ -36,6 +44,9 @@ const OWNER_FOR_TESTS: &str = "test-nodes";
 pub(crate) struct Outboxes {
     tables: Arc<[Arc<Outbox>]>,
     tasks: Arc<[AbortHandle]>,
+    /// The other databases that could have a table.
+    unread: Arc<[Settings]>,
+    limits: RowLimits,
 }
 
 /// One table, and what its task knows of it.
@@ -44,6 +55,12 @@ struct Outbox {
     limits: RowLimits,
     /// That of the resource's `outbox_token`.
     scope: Option<Scope>,
+    /// Whether it has no `outbox_token`, so that its rows could do what other tokens may not.
+    ignores_scopes: bool,
+    /// For each table, up to which time its signals and cancellations have reached their runs.
+    read_to_ms: Arc<[AtomicU64]>,
+    /// Its place among those.
+    index: usize,
     coordinator: Coordinator,
     sagas: Definitions,
     state: Mutex<OutboxState>,
@@ -94,20 +111,31 @@ impl Outboxes {
             false => coordinator.cluster().clone(),
         };
         let all = config.resources.iter().zip(config.resources(&owner, Start::default()));
-        let open = |(resource, settings): (&handfast_node_base::config::Resource, _)| {
+        let (drained, others): (Vec<_>, Vec<_>) = all.partition(|(resource, _)| resource.outbox);
+        let limits = RowLimits { bytes_max: REQUEST_BYTES_MAX, age_ms_max };
+        let read_to_ms: Arc<[_]> = drained.iter().map(|_| AtomicU64::new(0)).collect();
+        let has_scopes = config.scopes.values().any(|scope| *scope != Scope::ALL);
+        let open = |(index, (resource, settings)): (_, (&Resource, _))| {
             let scope_of = |token| config.scopes.get(token).cloned().unwrap_or_default();
             Arc::new(Outbox {
                 settings,
-                limits: RowLimits { bytes_max: REQUEST_BYTES_MAX, age_ms_max },
+                limits,
                 scope: resource.outbox_token.as_ref().map(scope_of),
+                ignores_scopes: has_scopes && resource.outbox_token.is_none(),
+                read_to_ms: Arc::clone(&read_to_ms),
+                index,
                 coordinator: coordinator.clone(),
                 sagas: sagas.clone(),
                 state: Mutex::default(),
             })
         };
-        let tables: Arc<[_]> = all.filter(|(resource, _)| resource.outbox).map(open).collect();
+        let tables: Arc<[_]> = drained.into_iter().enumerate().map(open).collect();
         let tasks = tables.iter().map(|it| context.tasks.spawn(Arc::clone(it).drain())).collect();
-        Self { tables, tasks }
+        let is_sql = |it: &Settings| {
+            ["postgres", "mysql", "mariadb"].iter().any(|kind| it.url.starts_with(kind))
+        };
+        let unread = others.into_iter().map(|(_, settings)| settings).filter(is_sql).collect();
+        Self { tables, tasks, unread, limits }
     }
 
     /// Takes no more rows. Those that are not deleted are read again at the next start.
@@ -129,6 +157,9 @@ impl Outboxes {
 
     /// Checks the table of a resource; `None` if it has none.
     pub(crate) async fn check(&self, resource: &str) -> Option<wire::Finding> {
+        if let Some(settings) = self.unread.iter().find(|it| it.name == resource) {
+            return OutboxTable::check_unread(settings, self.limits).await.map(finding);
+        }
         let outbox = self.tables.iter().find(|outbox| outbox.settings.name == resource)?;
         Some(finding(OutboxTable::check(&outbox.settings, outbox.limits).await))
     }
@@ -143,6 +174,14 @@ impl Outbox {
         status.oldest_row_age_ms = state.waiting.into_iter().chain(aside).map(RowAge::now_ms).max();
         status.trouble = state.trouble.clone().or(why_aside);
         status
+    }
+
+    /// Notes that the signals and cancellations which the table had at this time have reached their
+    /// runs.
+    fn note_read(&self, to_ms: u64) {
+        self.read_to_ms[self.index].fetch_max(to_ms, Ordering::AcqRel);
+        let of_all = self.read_to_ms.iter().map(|ms| ms.load(Ordering::Acquire)).min();
+        self.coordinator.note_outboxes_read(of_all.unwrap_or(to_ms));
     }
 
     /// Notes why rows cannot be taken, and logs when that begins and ends.

@@ -225,7 +225,7 @@ impl Node {
         &self.0.features.audit
     }
 
-    /// Checks the outbox table of a resource; `None` if the node drains none there.
+    /// Checks the outbox table of a resource; `None` if it has none.
     #[doc(hidden)]
     pub async fn check_outbox(&self, resource: &str) -> Option<handfast_wire::Finding> {
         self.0.features.outboxes.check(resource).await

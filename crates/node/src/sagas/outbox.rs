@@ -1,16 +1,18 @@
 //! Stores the request of an outbox row in the log, so that the row can be deleted.
 //!
 //! A good start becomes its run, and a good delivery a transaction with that delivery. Every other
-//! row is *kept*: it becomes a transaction whose one delivery carries out the request. That gives
-//! signals and cancellations their retries and their order, and makes a bad row a stuck transaction
-//! that an operator can mend. Each way can be repeated, because the gid depends on the row alone.
+//! row is *kept*: it becomes a transaction whose one delivery carries out the request, unless that
+//! has happened. So a row that cannot be carried out yet gets retries, and a bad one is a stuck
+//! transaction that an operator can mend. Each way can be repeated, because the gid depends on the
+//! row alone.
 
 mod carry_out;
 mod deliveries;
 mod keep;
 mod turns;
+mod waiting;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{borrow::Cow, collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use handfast_node_base::{
@@ -23,7 +25,8 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::{
-    carry_out::CarryOutRow,
+    carry_out::{CarryOutRow, RowResult},
+    keep::{KeptBecause, may_come_later},
     turns::{RowLane, RowTurn},
 };
 use super::Definitions;
@@ -55,7 +58,29 @@ pub(crate) struct RowToStore {
     /// The gid of the run, of the delivery's transaction, or of the one that keeps the row.
     gid: String,
     is_kept: bool,
+    #[serde(default)]
+    pub(crate) because: KeptBecause,
     lanes: Vec<RowLane>,
+    /// A cancellation of its gid, which must precede its first call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cancellation: Option<Box<CarryOutRow>>,
+    #[serde(skip)]
+    pub(crate) kind: RowKind,
+}
+
+/// What a row asks for, as far as the reader of its table must know it.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) enum RowKind {
+    #[default]
+    Invalid,
+    /// `saga` is its name, and the version if the row has one.
+    Start {
+        saga: String,
+        is_stored: bool,
+    },
+    Delivery,
+    Signal,
+    Cancellation,
 }
 
 /// The number of a row, and whether it is stored.
@@ -93,8 +118,14 @@ impl StoreRows {
         let store = async |(row, turn): (&RowToStore, RowTurn)| {
             let turn = Arc::new(turn);
             let stored = match row.is_kept {
-                true => Box::pin(definitions.keep_row(row)).await,
-                false => Box::pin(definitions.carry_out(&row.origin, &row.text, Some(&turn))).await,
+                true => Box::pin(definitions.keep_row(row, &turn)).await,
+                false => {
+                    let (request, cancellation) =
+                        ((&row.origin, &*row.text), row.cancellation.clone());
+                    Box::pin(definitions.carry_out(request, cancellation, Some(&turn)))
+                        .await
+                        .map(drop)
+                }
             };
             // A row that was stored before may not have waited for its turn.
             if stored.is_ok() && turn.wait().await.is_ok() {
@@ -147,31 +178,82 @@ impl RowToStore {
         self.is_kept
     }
 
-    /// The same row, for a transaction that keeps it. An application can write any id, so the gid
-    /// is made from a digest.
-    pub(crate) fn kept(self) -> Self {
-        let digest = digest(&[&self.origin.id, &self.text]);
-        Self { gid: format!("{}row-{digest}", self.origin.prefix()), is_kept: true, ..self }
+    /// The run or transaction that it is about; empty if it is invalid.
+    pub(crate) fn about(&self) -> &str {
+        if let Some(RowLane::Gid(gid)) = self.lanes.first() { gid } else { "" }
+    }
+
+    pub(crate) fn is_signal_or_cancellation(&self) -> bool {
+        matches!(self.kind, RowKind::Signal | RowKind::Cancellation)
+    }
+
+    /// That of the transaction that keeps it. An application can write any id, so it is a digest.
+    pub(crate) fn kept_gid(&self) -> String {
+        format!("{}row-{}", self.origin.prefix(), digest(&[&self.origin.id, &self.text]))
+    }
+
+    /// The same row, for a transaction that keeps it.
+    pub(crate) fn kept(self, because: KeptBecause) -> Self {
+        Self { gid: self.kept_gid(), is_kept: true, because, cancellation: None, ..self }
+    }
+
+    /// Gives a start its place among those that wait for the same saga.
+    pub(crate) fn join_starts_of(&mut self, saga: &str) {
+        let resource = handfast_saga::SAGAS.into();
+        self.lanes.push(RowLane::OrderKey { resource, key: saga.into() });
+    }
+
+    pub(crate) fn set_cancellation(&mut self, row: &Self) {
+        self.cancellation = Some(Box::new(CarryOutRow::new(&row.origin, &row.text)));
     }
 }
 
 impl Definitions {
     /// Finds out where and in which order a row is to be stored.
-    pub(crate) fn read_row(&self, number: i64, origin: RowOrigin, text: String) -> RowToStore {
-        let request = Request::parse(&text).ok();
+    pub(crate) fn read_row(&self, number: i64, origin: RowOrigin, bytes: &[u8]) -> RowToStore {
+        let text = String::from_utf8_lossy(bytes);
+        let is_utf8 = matches!(text, Cow::Borrowed(_));
+        let request = Request::parse(&text).ok().filter(|_| is_utf8);
         let gid = request.as_ref().and_then(|request| origin.gid_of(request));
-        let lanes = Vec::from_iter(gid.clone().map(RowLane::Gid));
-        let gid = gid.unwrap_or_default();
-        let mut row = RowToStore { number, origin, text, gid, is_kept: false, lanes };
-        match request {
-            Some(Request::Start(start)) => row.lanes.extend(self.lanes_of_start(&start, &row.gid)),
+        let mut row = RowToStore {
+            number,
+            origin,
+            text: text.into_owned(),
+            lanes: Vec::from_iter(gid.clone().map(RowLane::Gid)),
+            gid: gid.unwrap_or_default(),
+            is_kept: false,
+            because: KeptBecause::Untried,
+            cancellation: None,
+            kind: RowKind::Invalid,
+        };
+        row.kind = match request {
+            Some(Request::Start(start)) => {
+                row.lanes.extend(self.lanes_of_start(&start, &row.gid));
+                let is_stored = self.sagas.version(&start.saga, start.version).is_some();
+                let version = start.version.map(|it| format!("@{it}")).unwrap_or_default();
+                RowKind::Start { saga: start.saga + &version, is_stored }
+            }
             Some(Request::Deliver(delivery)) => {
                 let resource = delivery.resource;
                 row.lanes.extend(delivery.order_key.map(|key| RowLane::OrderKey { resource, key }));
+                RowKind::Delivery
             }
-            _ => return row.kept(),
-        }
+            Some(Request::Signal(_)) => RowKind::Signal,
+            Some(Request::Cancel(_)) => RowKind::Cancellation,
+            _ if is_utf8 => return row.kept(KeptBecause::Refused),
+            _ => return row.kept(KeptBecause::NoUtf8),
+        };
         row
+    }
+
+    /// Brings a signal or a cancellation to its run.
+    pub(crate) async fn apply_row(&self, row: &RowToStore) -> Result<RowResult, Problem> {
+        Box::pin(self.carry_out((&row.origin, &row.text), None, None)).await
+    }
+
+    /// Whether the log has a transaction with this gid.
+    pub(crate) async fn has_gid(&self, gid: &str) -> Result<bool, Problem> {
+        self.transactions.unscoped().exists(gid).await
     }
 
     /// Returns the results that are known. A row without one may be stored or not.

@@ -13,10 +13,14 @@ use super::errors::{self, NO_SUCH_TABLE};
 use crate::{
     Settings,
     outbox::{
-        OutboxFault, OutboxRow, OutboxSurvey, PAGE_ROWS, RowLimits, SHORT_BYTES, survey_query,
+        OutboxFault, OutboxRow, OutboxSurvey, PAGE_ROWS, RowLimits, SHORT_BYTES, WantedRows,
+        survey_query,
     },
 };
 
+/// With `sql_safe_updates`, MariaDB would refuse the `DELETE`.
+const SETTINGS: &str =
+    "SET NAMES utf8mb4, sql_select_limit = 18446744073709551615, sql_safe_updates = 0";
 const BYTES: &str = "LENGTH(request)";
 /// A zero date has no age, and counts as old.
 const AGE_MS: &str =
@@ -37,7 +41,7 @@ pub(crate) struct MysqlOutbox {
 
 pub(crate) async fn connect(settings: &Settings) -> Result<MysqlOutbox, OutboxFault> {
     let mut conn = super::table::connect(settings).await.map_err(OutboxFault::Failed)?;
-    conn.query_drop("SET NAMES utf8mb4, sql_select_limit = 18446744073709551615").await?;
+    conn.query_drop(SETTINGS).await?;
     Ok(MysqlOutbox { conn, candidate: None, settled: 0 })
 }
 
@@ -84,11 +88,15 @@ impl MysqlOutbox {
             return Ok(self.settled);
         }
         self.conn.query_drop("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED").await?;
+        // A query that opens no partition is no transaction, and leaves that level to the next.
+        self.conn.query_drop("START TRANSACTION").await?;
         let query = format!(
             "SELECT number FROM {BY_NUMBER} WHERE number > {floor} AND number <= {candidate} \
              AND {BYTES} <= {bytes_max} AND {AGE_MS} <= {age_ms_max} ORDER BY number LIMIT 1"
         );
-        self.settled = match self.conn.query_first::<Row, _>(query).await? {
+        let first = self.conn.query_first::<Row, _>(query).await?;
+        self.conn.query_drop("COMMIT AND NO CHAIN NO RELEASE").await?;
+        self.settled = match first {
             Some(mut row) => column::<i64>(&mut row, 0)? - 1,
             None => candidate,
         };
@@ -96,11 +104,16 @@ impl MysqlOutbox {
         Ok(self.settled)
     }
 
-    pub(crate) async fn read(&mut self, floor: i64) -> Result<Vec<OutboxRow>, OutboxFault> {
+    pub(crate) async fn read(
+        &mut self,
+        floor: i64,
+        wanted: WantedRows,
+    ) -> Result<Vec<OutboxRow>, OutboxFault> {
+        let condition = wanted.condition();
         let query = format!(
             "SELECT number, id, {AGE_MS}, {BYTES}, \
              CASE WHEN {BYTES} <= {SHORT_BYTES} THEN request END \
-             FROM {BY_NUMBER} WHERE number > {floor} ORDER BY number LIMIT {PAGE_ROWS}"
+             FROM {BY_NUMBER} WHERE number > {floor} {condition} ORDER BY number LIMIT {PAGE_ROWS}"
         );
         let mut rows = Vec::new();
         for row in &mut self.conn.query::<Row, _>(query).await? {
@@ -114,7 +127,7 @@ impl MysqlOutbox {
         &mut self,
         numbers: &[i64],
         bytes_max: usize,
-    ) -> Result<Vec<(i64, String, String)>, OutboxFault> {
+    ) -> Result<Vec<(i64, String, Vec<u8>)>, OutboxFault> {
         let numbers = list(numbers.iter().map(i64::to_string));
         let query = format!(
             "SELECT number, id, request FROM {BY_NUMBER} \

@@ -1,6 +1,6 @@
 //! The statements that drain an outbox table.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Instant};
 
 use handfast_core::outbox::{ReadFloor, WriterWatch};
 use tokio_postgres::{Error, error::SqlState, types::Type};
@@ -9,7 +9,8 @@ use super::connect::{Connection, Connector, refuse_shared_sessions};
 use crate::{
     Settings,
     outbox::{
-        OutboxFault, OutboxRow, OutboxSurvey, PAGE_ROWS, RowLimits, SHORT_BYTES, survey_query,
+        OutboxFault, OutboxRow, OutboxSurvey, PAGE_ROWS, RowLimits, SHORT_BYTES, WantedRows,
+        survey_query,
     },
     refusal::with_causes,
 };
@@ -24,6 +25,11 @@ const BYTES: &str = "octet_length(request)::bigint";
 /// `infinity` and times before the year 1 must not make each read fail.
 const AGE_MS: &str = "least(greatest((extract(epoch FROM clock_timestamp())::float8 \
     - extract(epoch FROM written_at)::float8) * 1000, 0), 1e15)::bigint";
+/// As bytes, because a database with the encoding `SQL_ASCII` takes texts that are no UTF-8.
+const REQUEST: &str = "convert_to(request, \
+    CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END::name)";
+/// The numbers have begun again if the last row is so much older than the first.
+const RENUMBERED_AFTER_MS: u64 = 1_000;
 
 pub(crate) struct PostgresOutbox {
     connection: Connection,
@@ -98,11 +104,51 @@ impl PostgresOutbox {
         Ok(self.writers.settled(floor.highest_seen, writers))
     }
 
-    pub(crate) async fn read(&self, floor: i64) -> Result<Vec<OutboxRow>, OutboxFault> {
+    pub(crate) async fn read(
+        &self,
+        floor: i64,
+        wanted: WantedRows,
+    ) -> Result<Vec<OutboxRow>, OutboxFault> {
+        self.rows(floor, &format!("{} ORDER BY number LIMIT {PAGE_ROWS}", wanted.condition())).await
+    }
+
+    /// The oldest rows, if `page` shows that the numbers have begun again. A migration by logical
+    /// replication copies the rows, and not their sequence.
+    pub(crate) async fn read_if_renumbered(
+        &self,
+        floor: i64,
+        page: &[OutboxRow],
+        RowLimits { bytes_max, age_ms_max }: RowLimits,
+    ) -> Result<Option<Vec<OutboxRow>>, OutboxFault> {
+        let is_taken = |row: &&OutboxRow| row.bytes <= bytes_max && row.age_ms <= age_ms_max;
+        let taken = || format!("AND {BYTES} <= {bytes_max} AND {AGE_MS} <= {age_ms_max}");
+        let Some(first) = page.iter().find(is_taken) else { return Ok(None) };
+        let began = Instant::now();
+        let beyond_page = match page.len() {
+            PAGE_ROWS => {
+                self.rows(floor, &format!("{} ORDER BY number DESC LIMIT 1", taken())).await?
+            }
+            _ => Vec::new(),
+        };
+        let first_ms = u128::from(first.age_ms + RENUMBERED_AFTER_MS) + began.elapsed().as_millis();
+        if !page
+            .iter()
+            .chain(&beyond_page)
+            .filter(is_taken)
+            .any(|row| u128::from(row.age_ms) > first_ms)
+        {
+            return Ok(None);
+        }
+        let oldest = format!("{} ORDER BY written_at, number LIMIT {PAGE_ROWS}", taken());
+        self.rows(floor, &oldest).await.map(Some)
+    }
+
+    /// `rest` follows the query's first condition.
+    async fn rows(&self, floor: i64, rest: &str) -> Result<Vec<OutboxRow>, OutboxFault> {
         let query = format!(
             "SELECT number, id::text, {AGE_MS}, {BYTES}, \
-             CASE WHEN {BYTES} <= {SHORT_BYTES} THEN request END \
-             FROM handfast_outbox WHERE number > $1 ORDER BY number LIMIT {PAGE_ROWS}"
+             CASE WHEN {BYTES} <= {SHORT_BYTES} THEN {REQUEST} END \
+             FROM handfast_outbox WHERE number > $1 {rest}"
         );
         let mut rows = Vec::new();
         for row in self.connection.client.query_typed(&query, &[(&floor, Type::INT8)]).await? {
@@ -116,9 +162,9 @@ impl PostgresOutbox {
         &self,
         numbers: &[i64],
         bytes_max: usize,
-    ) -> Result<Vec<(i64, String, String)>, OutboxFault> {
+    ) -> Result<Vec<(i64, String, Vec<u8>)>, OutboxFault> {
         let query = format!(
-            "SELECT number, id::text, request FROM handfast_outbox \
+            "SELECT number, id::text, {REQUEST} FROM handfast_outbox \
              WHERE number = ANY($1) AND {BYTES} <= {bytes_max}"
         );
         let rows =

@@ -1,7 +1,9 @@
 //! Requests that an application inserts into its outbox table, on real servers.
 
 mod bad_rows;
+mod outages;
 pub mod shop;
+mod tables;
 
 use serde_json::{Value as Json, json};
 
@@ -42,12 +44,12 @@ async fn committed_rows_take_effect_and_an_open_transaction_holds_up_nothing() {
         service.hears(604).await;
         assert_eq!(service.calls().iter().filter(|it| it.ends_with("/mail")).count(), 600);
 
-        let late = [json!({ "cancel": "ann" }), json!({ "signal": "payment", "gid": "slow" })];
-        shop.insert(&late).await;
+        shop.insert(&[json!({ "cancel": "ann" })]).await;
         shop.is_drained().await;
         for gid in listed(&world, "label=outbox%3Dshop").await {
             ends(&world, gid.as_str().unwrap(), "committed").await;
         }
+        assert_eq!(listed(&world, "label=result%3Dtoo_late").await.len(), 1);
         let status = world.get("/v1/overview").await.body["outboxes"][0].take();
         assert_eq!((&status["resource"], &status["trouble"]), (&json!("shop"), &Json::Null));
     }

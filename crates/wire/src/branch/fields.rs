@@ -5,7 +5,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use crate::{
     BranchKind, Call, Compensation, EventCheck, Expect, Fence, Isolation, KeyOp, Message, NewEvent,
     OnExhausted, OnRefusal, OnTimeout, Poll, ReadEvents, Require, Responses, Retry, Scan, ShardOp,
-    Statement, When, WithoutOutput, not_null,
+    Statement, Unused, When, WithoutOutput, not_null,
 };
 
 /// What a branch does before and after the decision, as requests and definitions write it.
@@ -359,4 +359,8 @@ branch! {
     /// it is false.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub accept: Option<String>,
+    /// What happens to a late or second signal from an outbox row. If absent, it waits for an
+    /// operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unused: Option<Unused>,
 }

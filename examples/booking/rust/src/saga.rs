@@ -74,7 +74,7 @@ async fn quote(cx: Context<Booking>, db: &mut PgConnection) -> Result<i32, Failu
                 EXISTS (SELECT FROM tickets WHERE seat = seats.id) \
                 FROM bookings JOIN seats ON seats.id = seat WHERE bookings.id = $1::uuid";
     let (price, is_cancelled, is_taken) = query_as(read).bind(&cx.input.id).fetch_one(db).await?;
-    // After an outage, the run can begin before the node has read its cancellation.
+    // A run can leave its queue before the node has read its cancellation.
     if is_cancelled {
         return Err(Failure::refusal("cancelled"));
     }

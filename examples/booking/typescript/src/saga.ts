@@ -26,7 +26,7 @@ export const booking = saga("booking", {
   .transaction("quote", {
     compensation: "easy",
     async do({ input, db }) {
-      // After an outage, the run can begin before the node has read its cancellation.
+      // A run can leave its queue before the node has read its cancellation.
       const cancelled = "SELECT FROM bookings WHERE id = $1 AND status = 'cancelling'";
       if ((await db.query(cancelled, [input.id])).rowCount) throw new Refusal("cancelled");
       const { rows } = await db.query<{ price: number }>(

@@ -15,7 +15,7 @@ const InputBytesMax = 524288
 // The most bytes of a signal's data, as JSON without white space.
 const SignalDataBytesMax = 65536
 
-// The most lists and objects of a request that are within each other, with the request itself.
+// The deepest nesting of lists and objects, with the request itself.
 const DepthMax = 127
 
 // The most bytes of a cancellation's reason. A longer one is shortened.

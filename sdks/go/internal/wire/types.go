@@ -157,6 +157,7 @@ type Branch struct {
 	Undo               any         `json:"undo,omitzero"`
 	UndoRetry          *Retry      `json:"undo_retry,omitzero"`
 	Until              string      `json:"until,omitzero"`
+	Unused             string      `json:"unused,omitzero"`
 	When               string      `json:"when,omitzero"`
 	Within             string      `json:"within,omitzero"`
 	WithinMs           int64       `json:"within_ms,omitzero"`
@@ -1048,6 +1049,7 @@ const (
 	FieldBranchUndo               = "undo"
 	FieldBranchUndoRetry          = "undo_retry"
 	FieldBranchUntil              = "until"
+	FieldBranchUnused             = "unused"
 	FieldBranchWhen               = "when"
 	FieldBranchWithin             = "within"
 	FieldBranchWithinMs           = "within_ms"

@@ -12,7 +12,7 @@ INPUT_BYTES_MAX = 524288
 # The most bytes of a signal's data, as JSON without white space.
 SIGNAL_DATA_BYTES_MAX = 65536
 
-# The most lists and objects of a request that are within each other, with the request itself.
+# The deepest nesting of lists and objects, with the request itself.
 DEPTH_MAX = 127
 
 # The most bytes of a cancellation's reason. A longer one is shortened.

@@ -125,6 +125,9 @@ class Retry(TypedDict, total=False):
 Statement = list[Any]
 
 
+Unused = Literal["drop"]
+
+
 When = Literal["committed", "aborted"]
 
 
@@ -1350,6 +1353,7 @@ class Branch(_Branch, _BranchKeywords, total=False):
     undo: Call
     undo_retry: Retry
     until: str
+    unused: Unused
     when: When
     within: str
     within_ms: int

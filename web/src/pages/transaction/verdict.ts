@@ -12,12 +12,24 @@ import {
   isUndone,
   named,
   nameList,
+  outboxOf,
   stays,
   was,
 } from "./facts";
 
 /** Whether it happens, and how far it has come. */
 export type Verdict = readonly [headline: string, detail: string];
+
+/** For an outbox row without effect. Its transaction commits all the same. */
+function rowWithoutEffect(tx: Transaction): Verdict | undefined {
+  const [branch] = branchesOf(tx);
+  if (!branch || !outboxOf(branch)) return undefined;
+  const headline = "The row had no effect.";
+  if (branch.state === "resolved") return [headline, "An operator dropped it."];
+  if (tx.labels?.result === "dropped") return [headline, "Its wait drops unused signals."];
+  if (tx.labels?.result === "too_late") return [headline, "The cancellation came too late."];
+  return undefined;
+}
 
 const UNDECIDED = "Not decided.";
 
@@ -115,7 +127,7 @@ export function verdictOf(tx: Transaction): Verdict {
           : "Commit is decided, but not yet applied everywhere.",
       ];
     case "committed":
-      return ["It happened.", "It is committed, and applied everywhere."];
+      return rowWithoutEffect(tx) ?? ["It happened.", "It is committed, and applied everywhere."];
     case "aborting":
     case "aborted":
       return aborted(tx);

@@ -159,6 +159,9 @@ fn meaning(t: &TransactionView, now_ms: u64) -> String {
         let age = span(now_ms.saturating_sub(queued.since_ms));
         return format!("Not begun: it has waited {age} for {}.", queues::awaited(queued, now_ms));
     }
+    if let Some(verdict) = super::outbox_row::verdict(t) {
+        return verdict.into();
+    }
     match t.state {
         State::Preparing => "Not decided: it waits for votes.".into(),
         State::Running if waits::only_waits(t) => "Not decided: it waits, as planned.".into(),

@@ -171,7 +171,7 @@ codes! {
         "`{{input.field}}` must be in the transaction's `input` when it begins."
         "Add the field to the input.";
     BAD_INPUT "bad_input" 422 "The input is invalid"
-        "`input` must be an object of at most 65,536 bytes as JSON, and a saga's input must match \
+        "`input` must be an object of at most 512 KiB as JSON, and a saga's input must match \
          its schema. The size limit of the input falls as the schema grows."
         "Correct the input at the position that the message names.";
     BAD_ASK "bad_ask" 422 "`ask` is not valid for this transaction"

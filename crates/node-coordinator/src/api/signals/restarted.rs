@@ -17,15 +17,15 @@ impl ScopedApi<'_> {
     pub(super) async fn signal_newest_try(
         self,
         requested: &str,
-        signal: &wire::SendSignal,
+        (signal, sent_ms): (&wire::SendSignal, u64),
         by: &str,
         mut refusal: Problem,
     ) -> Result<wire::Acknowledgement, Problem> {
         let mut gid = requested.to_owned();
         while let Some(later) = self.later_receiver(&gid, &refusal).await? {
             gid = later;
-            let (_, call) = ForwardedCommand::Signal(signal.clone()).to(&gid, by);
-            let here = self.signal_here(&gid, signal, by);
+            let (_, call) = ForwardedCommand::Signal(signal.clone()).sent_at(sent_ms, &gid, by);
+            let here = self.signal_here(&gid, (signal, sent_ms), by);
             match self.api.role.run_at_holder(&gid, call, here).await {
                 Ok(mut receipt) => {
                     receipt.gid = requested.into();

@@ -5,7 +5,12 @@
 
 use std::sync::Arc;
 
-use handfast_core::{id::RunId, plan::Patience, retry, transaction::Timer};
+use handfast_core::{
+    id::RunId,
+    plan::{Kind, Patience, Plan},
+    retry,
+    transaction::Timer,
+};
 use handfast_runtime::Armed;
 
 use super::Turn;
@@ -62,7 +67,10 @@ impl Turn<'_> {
             true => {
                 driver.arm_pause(at_ms.saturating_sub(self.execution.runs.now_ms()), gid, timer)
             }
-            false => driver.arm_at(at_ms, gid, timer),
+            false if plan.is_none_or(|plan| may_hold_locks(plan, timer)) => {
+                driver.arm_at(at_ms, gid, timer)
+            }
+            false => driver.arm_after_reads(at_ms, gid, timer),
         };
         self.keep(timer, armed, None);
     }
@@ -133,6 +141,15 @@ impl Turn<'_> {
             Some((_, planned)) => planned.persistence.cap_ms,
         }
     }
+}
+
+/// Whether a branch may be prepared when a timer fires. It would keep its locks for as long as that
+/// timer is held.
+fn may_hold_locks(plan: &Plan, timer: Timer) -> bool {
+    plan.branches.iter().filter(|it| it.kind == Kind::Prepare).any(|it| match timer {
+        Timer::Due(_, at, _) => it.work.is_session() || !it.after.contains(&at),
+        _ => true,
+    })
 }
 
 fn run_of(timer: Timer) -> RunId {

@@ -75,9 +75,10 @@ impl QueuedRuns {
             return None;
         };
         if let Some(at_ms) = terms.not_before_ms {
-            if at_ms > runs.now_ms() {
+            if at_ms > runs.now_ms().min(runs.outboxes_read_to_ms()) {
                 // Each time, because the last timer may have fired before the clock went back.
-                let earlier = self.delayed.insert(Arc::clone(gid), runs.wake_at(gid, at_ms));
+                let earlier =
+                    self.delayed.insert(Arc::clone(gid), runs.wake_after_outboxes(gid, at_ms));
                 earlier.into_iter().for_each(|armed| runs.driver().disarm(armed));
                 return None;
             }

@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 
 use handfast_core::{
-    limits::OUTPUT_BYTES_MAX,
     plan::{Ask, Call, Calls, Kind, Planned, Terms},
     transaction::Index,
     vote::Proof,
@@ -32,9 +31,6 @@ use crate::model::{items, messages::is_wanted, requests::Begin};
 pub(super) const DEADLINE_MS_MAX: u64 = WAIT_MS_MAX;
 /// The default deadline of a transaction that waits for `:commit` or `:abort`.
 const DEADLINE_MS: u64 = 60_000;
-
-/// The longest input of a transaction with `for_each`: 1,000 long lines of an order.
-const INPUT_WITH_LIST_BYTES_MAX: usize = 512 * 1024;
 
 /// Whether a request needs a plan, because it has more than independent branches that prepare.
 pub(super) fn is_needed(request: &TransactionRequest) -> bool {
@@ -423,8 +419,7 @@ pub(super) fn written_field<'a>(
 /// Checks the input, and returns it as JSON.
 fn input(request: &TransactionRequest) -> Result<String, Problem> {
     let Some(input) = &request.input else { return Ok(String::new()) };
-    let has_list = request.branches.iter().any(|branch| branch.for_each.is_some());
-    let bytes_max = if has_list { INPUT_WITH_LIST_BYTES_MAX } else { OUTPUT_BYTES_MAX };
+    let bytes_max = handfast_wire::limits::INPUT_BYTES_MAX;
     let bad = |detail: String| Err(Problem::new(&codes::BAD_INPUT, detail));
     if !input.is_object() {
         return bad("`input` is not an object".into());

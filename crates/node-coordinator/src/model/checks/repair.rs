@@ -25,6 +25,7 @@ pub(super) fn new_rules(present: &Present, at: Index, edit: &wire::Branch) -> Op
         && (given.accepts.is_none() || given.accepts == old.accepts)
         && (given.for_each.is_none() || old.for_each.is_some())
         && (!given.continues_on_refusal || old.continues_on_refusal)
+        && (!given.drops_unused || old.drops_unused)
         && (!given.on_abort || old.on_abort)
         && (!given.continues || old.continues)
         && (given.reply_within_ms.is_none() || given.reply_within_ms == old.reply_within_ms)

@@ -3,15 +3,20 @@
 //!
 //! It polls, because a notification would take a global lock at each commit of the application, and
 //! does not pass poolers. A *survey* looks at all rows from time to time: it counts those that are
-//! set aside, and finds rows below the floor, as after a restore of the table.
+//! set aside, and finds rows below the floor, as after a restore of the table. Each survey
+//! comes with a new connection, because after a switch-over the old one may lead to the old
+//! primary.
 
 use std::{sync::Arc, time::Duration};
 
 use handfast_core::outbox::ReadFloor;
-use handfast_participants::outbox::{OutboxFault, OutboxSurvey, OutboxTable};
-use tokio::time::{Instant, sleep};
+use handfast_participants::outbox::{OutboxFault, OutboxSurvey, OutboxTable, WantedRows};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
-use super::{Outbox, RowAge};
+use super::{Outbox, RowAge, reader::Reader};
 
 /// The pause between two reads is this part of the time since the last row, within these bounds.
 const IDLE_TIME_PER_PAUSE: u32 = 16;
@@ -28,12 +33,24 @@ impl Outbox {
     /// Runs until the node stops.
     pub(super) async fn drain(self: Arc<Self>) {
         self.coordinator.ownership().until_active().await;
-        let began = Instant::now();
+        if self.ignores_scopes {
+            self.state.lock().is_misconfigured = true;
+            return self.set_trouble(Some(format!(
+                "a token has a scope, which would not apply to the rows: set \
+                 `resources.{}.outbox_token` to the token whose rights they have, and restart",
+                self.settings.name
+            )));
+        }
+        let mut reader = Reader::new(&self);
         loop {
             let trouble = match self.coordinator.api().check_may_queue() {
                 Err(older_nodes) => older_nodes.line(),
                 Ok(()) => {
-                    let Err(fault) = Box::pin(self.drain_until_fault(began)).await;
+                    let began_ms = self.coordinator.transaction_time_ms();
+                    let Err(fault) = Box::pin(self.drain_until_fault(&mut reader)).await;
+                    if matches!(fault, OutboxFault::Missing(_)) {
+                        self.note_read(began_ms);
+                    }
                     self.state.lock().is_misconfigured = !matches!(fault, OutboxFault::Failed(_));
                     fault.to_string()
                 }
@@ -45,28 +62,37 @@ impl Outbox {
 
     /// A new connection may lead to a restored database, so it begins with the first row.
     async fn drain_until_fault(
-        &self,
-        began: Instant,
+        self: &Arc<Self>,
+        reader: &mut Reader<'_>,
     ) -> Result<std::convert::Infallible, OutboxFault> {
         let mut table = OutboxTable::open(&self.settings, self.limits).await?;
+        let mut next_table = JoinSet::new();
         let mut floor = ReadFloor::default();
-        let mut has_moved = false;
-        let mut last_row_at = began;
+        let (mut has_moved, mut has_left_signal, mut is_survey_due) = (false, false, true);
+        let mut last_row_at = reader.began;
         let mut survey_at = Instant::now();
         loop {
-            let is_survey_due = Instant::now() >= survey_at;
             let may_rise =
                 (has_moved || is_survey_due) && floor.highest_seen - floor.floor >= FLOOR_LAG;
             let settled = if may_rise { table.settled(floor).await? } else { 0 };
-            let page = table.read(floor.floor).await?;
-            let taken = self.take_page(&mut table, &page, began.elapsed()).await?;
+            let asked_at_ms = self.coordinator.transaction_time_ms();
+            let page = table.read(floor.floor, WantedRows::All).await?;
+            let read_at_ms = self.coordinator.transaction_time_ms();
+            if page.is_full || has_left_signal {
+                Box::pin(reader.look_ahead_if_due(&mut table, &page, floor.floor)).await?;
+            }
+            let taken = reader.take_page(&mut table, &page, read_at_ms).await?;
             self.state.lock().is_misconfigured = false;
+            has_left_signal = taken.has_left_signal;
             let before = floor;
             let last_row = page.rows.last().map(|row| row.number);
             let after_page = last_row.filter(|_| page.is_full).map(|number| number + 1);
-            floor.note_read(settled, last_row, taken.first_left.or(after_page));
+            if !page.is_by_time {
+                floor.note_read(settled, last_row, taken.first_left.or(after_page));
+            }
             has_moved = taken.count > 0 || floor != before;
-            if is_survey_due {
+            let mut is_complete = !page.is_full && !has_left_signal;
+            if std::mem::take(&mut is_survey_due) {
                 let survey_began = Instant::now();
                 let survey = table.survey(floor.highest_seen).await?;
                 survey_at =
@@ -74,9 +100,27 @@ impl Outbox {
                 let is_below_floor = survey.first_takeable.is_some_and(|it| it <= floor.floor);
                 if is_below_floor || survey.owner != Some(self.settings.cluster.to_string()) {
                     table = OutboxTable::open(&self.settings, self.limits).await?;
-                    floor = ReadFloor::default();
+                    (floor, is_complete) = (ReadFloor::default(), false);
                 }
                 self.note_set_aside(&survey);
+            }
+            if is_complete {
+                self.note_read(asked_at_ms);
+                reader.forget_look_ahead();
+            }
+            if next_table.is_empty() && Instant::now() >= survey_at {
+                let this = Arc::clone(self);
+                next_table
+                    .spawn(async move { OutboxTable::open(&this.settings, this.limits).await });
+            }
+            if let Some(opened) = next_table.try_join_next() {
+                is_survey_due = true;
+                match opened {
+                    Ok(Ok(next)) => table = next,
+                    // The server may have no connection left.
+                    Ok(Err(OutboxFault::Failed(_))) | Err(_) => {}
+                    Ok(Err(fault)) => return Err(fault),
+                }
             }
             if taken.count > 0 {
                 last_row_at = Instant::now();

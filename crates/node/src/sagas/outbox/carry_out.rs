@@ -8,7 +8,7 @@ use handfast_node_base::{
     problem::{Problem, codes},
 };
 use handfast_node_coordinator::{
-    HolderResponse, OperatorCommand, SagaStarter as _, encode_response,
+    Coordinator, HolderResponse, OperatorCommand, SagaStarter as _, encode_response,
 };
 use handfast_wire::{
     self as wire,
@@ -20,10 +20,26 @@ use super::{RowOrigin, RowTurn, deliveries::BRANCH};
 use crate::sagas::{Definitions, Start, StartOrigin};
 
 /// Carries out a request at the holder of its gid.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct CarryOutRow {
-    origin: RowOrigin,
-    text: String,
+    pub(super) origin: RowOrigin,
+    pub(super) text: String,
+    /// For a start or a delivery: a cancellation of its gid, which must precede its first call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cancellation: Option<Box<Self>>,
+}
+
+/// How a request has ended; `None` if it has taken effect.
+pub(crate) type RowResult = Option<WithoutEffect>;
+
+/// Why a request has no effect, although nobody has to look at it.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum WithoutEffect {
+    /// A signal whose wait has `unused: drop`.
+    Dropped,
+    /// A cancellation.
+    TooLate,
 }
 
 impl Call for CarryOutRow {
@@ -33,11 +49,16 @@ impl Call for CarryOutRow {
 }
 
 impl CarryOutRow {
+    pub(super) fn new(origin: &RowOrigin, text: &str) -> Self {
+        Self { origin: origin.clone(), text: text.into(), cancellation: None }
+    }
+
     /// Carries it out at a share.
     pub(crate) async fn at(self, definitions: &Definitions) -> Result<HolderResponse, Problem> {
         let (gid, request) = parse(&self.origin, &self.text)?;
         definitions.transactions.coordinator().role().check_holds([&*gid])?;
-        let done = definitions.carry_out_here(&self.origin, (&gid, request), &self.text, None);
+        let row = (&self.origin, &*self.text);
+        let done = definitions.carry_out_here(row, (&gid, request), self.cancellation, None);
         encode_response(Box::pin(done).await)
     }
 }
@@ -53,32 +74,48 @@ impl Definitions {
     /// Returns when the effect of a request is in the log, or can never come.
     pub(super) async fn carry_out(
         &self,
-        origin: &RowOrigin,
-        text: &str,
+        (origin, text): (&RowOrigin, &str),
+        cancellation: Option<Box<CarryOutRow>>,
         turn: Option<&Arc<RowTurn>>,
-    ) -> Result<(), Problem> {
+    ) -> Result<RowResult, Problem> {
         let (gid, request) = parse(origin, text)?;
-        let call = CarryOutRow { origin: origin.clone(), text: text.into() };
-        let here = Box::pin(self.carry_out_here(origin, (&gid, request), text, turn));
+        let call =
+            CarryOutRow { cancellation: cancellation.clone(), ..CarryOutRow::new(origin, text) };
+        let here =
+            Box::pin(self.carry_out_here((origin, text), (&gid, request), cancellation, turn));
         self.transactions.coordinator().role().run_at_holder(&gid, call, here).await
     }
 
     async fn carry_out_here(
         &self,
-        origin: &RowOrigin,
+        (origin, text): (&RowOrigin, &str),
         (gid, request): (&str, Request),
-        text: &str,
+        cancellation: Option<Box<CarryOutRow>>,
         turn: Option<&Arc<RowTurn>>,
-    ) -> Result<(), Problem> {
+    ) -> Result<RowResult, Problem> {
         self.transactions.check_active().await?;
+        // With a delay it calls nothing before its cancellation, even if the node stops in between.
+        let delay_ms_min = if cancellation.is_some() { Coordinator::OUTBOX_HOLD_MS_MAX } else { 0 };
         match request {
-            Request::Start(start) => self.start_for_row(origin, gid, start, turn).await,
-            Request::Deliver(it) => {
-                Box::pin(self.store_delivery(origin, *it, text, turn.map(Arc::as_ref))).await
+            Request::Start(start) => {
+                self.start_for_row(origin, (gid, start), delay_ms_min, turn).await?
             }
-            Request::Signal(signal) => Box::pin(self.signal_for_row(origin, signal)).await,
-            Request::Cancel(cancel) => Box::pin(self.cancel_for_row(origin, cancel)).await,
-            _ => Err(Problem::new(&codes::BUG_HERE, "the node does not know this kind of request")),
+            Request::Deliver(it) => {
+                let turn = turn.map(Arc::as_ref);
+                Box::pin(self.store_delivery((origin, text), *it, delay_ms_min, turn)).await?;
+            }
+            Request::Signal(signal) => return Box::pin(self.signal_for_row(origin, signal)).await,
+            Request::Cancel(cancel) => return Box::pin(self.cancel_for_row(origin, cancel)).await,
+            _ => {
+                let detail = "the node does not know this kind of request";
+                return Err(Problem::new(&codes::BUG_HERE, detail));
+            }
+        }
+        let Some(cancellation) = cancellation else { return Ok(None) };
+        match self.carry_out_again(&cancellation.origin, &cancellation.text).await {
+            Err(problem) if problem.wire().status >= 500 => Err(problem),
+            // The cancellation's own row shows a refusal.
+            _ => Ok(None),
         }
     }
 
@@ -98,8 +135,8 @@ impl Definitions {
     async fn start_for_row(
         &self,
         origin: &RowOrigin,
-        gid: &str,
-        row: outbox::Start,
+        (gid, row): (&str, outbox::Start),
+        delay_ms_min: u64,
         turn: Option<&Arc<RowTurn>>,
     ) -> Result<(), Problem> {
         let scope = origin.scope();
@@ -111,7 +148,8 @@ impl Definitions {
         }
         request.version = row.version;
         request.labels = row.labels;
-        request.delay_ms = Some(self.time_left(origin, row.delay.as_deref(), row.delay_ms)?);
+        let delay_ms = self.time_left(origin, row.delay.as_deref(), row.delay_ms)?;
+        request.delay_ms = Some(delay_ms.max(delay_ms_min));
         request.wait = Some(wire::Wait::None);
         let terms = self.terms(&row.saga, row.version, &scope, 1).await?;
         let mut start = Start::new(&row.saga, request);
@@ -124,16 +162,34 @@ impl Definitions {
         self.start_durably(start).await
     }
 
-    async fn signal_for_row(&self, origin: &RowOrigin, row: outbox::Signal) -> Result<(), Problem> {
+    /// A signal may be a payment, so one that its run does not use is an error.
+    async fn signal_for_row(
+        &self,
+        origin: &RowOrigin,
+        row: outbox::Signal,
+    ) -> Result<RowResult, Problem> {
         let signal = wire::SendSignal { name: row.name, data: row.data.unwrap_or_default() };
-        let scope = origin.scope();
-        match self.transactions.api_within(&scope).signal(&row.gid, signal, &sender(origin)).await {
-            Err(late) if late.wire().code == codes::TOO_LATE.name => {
-                report_late(origin, &row.gid, "signal");
-                Ok(())
-            }
-            sent => sent.map(drop),
+        let (scope, sent) = (origin.scope(), (&signal, origin.written_at_ms));
+        let api = self.transactions.api_within(&scope);
+        let cause = match api.signal_sent_at(&row.gid, sent, &sender(origin)).await {
+            Ok(receipt) if receipt.differs => "an earlier one with other data counts".into(),
+            Err(late) if late.wire().code == codes::TOO_LATE.name => late.wire().detail.clone(),
+            sent => return sent.map(|_| None),
+        };
+        let run = self.transactions.coordinator().api().stored_run(&row.gid).await?;
+        let is_dropped = run.and_then(|run| run.plan).is_some_and(|plan| {
+            let mut waits = plan.signals().filter(|(_, name)| *name == signal.name);
+            waits.any(|(at, _)| plan.rules(at).is_some_and(|rules| rules.drops_unused))
+        });
+        if is_dropped {
+            return Ok(Some(WithoutEffect::Dropped));
         }
+        let detail = format!(
+            "`{}` has not used the signal `{}`: {cause}; if it is a payment, refund it; then drop \
+             this row",
+            row.gid, signal.name
+        );
+        Err(Problem::new(&codes::TOO_LATE, detail))
     }
 
     /// Aborts the newest try of a run, or cancels the delayed delivery of an earlier row.
@@ -141,14 +197,14 @@ impl Definitions {
         &self,
         origin: &RowOrigin,
         mut row: outbox::Cancel,
-    ) -> Result<(), Problem> {
+    ) -> Result<RowResult, Problem> {
         let scope = origin.scope();
         let api = self.transactions.api_within(&scope);
-        let abort = OperatorCommand::Abort(wire::Because {
-            reason: row.reason.clone().unwrap_or_default(),
-        });
+        let mut reason = row.reason.clone().unwrap_or_default();
+        reason.truncate(reason.floor_char_boundary(wire::limits::REASON_BYTES_MAX));
+        let abort = OperatorCommand::Abort(wire::Because { reason });
         let refusal = match api.command(&row.gid, abort, &sender(origin)).await {
-            Ok(run) if run.outcome == wire::Outcome::Aborted => return Ok(()),
+            Ok(run) if run.outcome == wire::Outcome::Aborted => return Ok(None),
             Ok(_) => Problem::new(&codes::UNKNOWN, format!("`{}` has not aborted yet", row.gid)),
             Err(refusal) => refusal,
         };
@@ -169,11 +225,15 @@ impl Definitions {
             let delivery = wire::CancelDelivery { branch: BRANCH.into() };
             match api.cancel(&row.gid, delivery, &sender(origin)).await {
                 Err(late) if late.wire().code == codes::TOO_LATE.name => {}
-                cancelled => return cancelled.map(drop),
+                cancelled => return cancelled.map(|_| None),
             }
         }
-        report_late(origin, &row.gid, "cancellation");
-        Ok(())
+        tracing::info!(
+            gid = row.gid,
+            resource = origin.resource,
+            "a cancellation has come too late"
+        );
+        Ok(Some(WithoutEffect::TooLate))
     }
 
     /// Its future has a named type, because it contains itself.
@@ -181,17 +241,12 @@ impl Definitions {
         &'a self,
         origin: &'a RowOrigin,
         text: &'a str,
-    ) -> BoxFuture<'a, Result<(), Problem>> {
-        Box::pin(self.carry_out(origin, text, None))
+    ) -> BoxFuture<'a, Result<RowResult, Problem>> {
+        Box::pin(self.carry_out((origin, text), None, None))
     }
 }
 
 /// Stands for the token's name in the run's history.
 fn sender(origin: &RowOrigin) -> String {
     format!("outbox of {}", origin.resource)
-}
-
-fn report_late(origin: &RowOrigin, gid: &str, request: &str) {
-    let resource = &origin.resource;
-    tracing::info!(gid, resource, request, "a row of an outbox table has come too late");
 }

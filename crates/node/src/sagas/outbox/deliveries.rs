@@ -5,7 +5,7 @@ use handfast_node_base::{
     platform::context::Unlimited,
     problem::{Problem, codes},
 };
-use handfast_node_coordinator::checks::Trace;
+use handfast_node_coordinator::checks::{Rules, Trace};
 use handfast_wire::{self as wire, outbox::Delivery, template};
 use serde_json::{Value as Json, json};
 
@@ -16,12 +16,13 @@ use crate::sagas::Definitions;
 pub(super) const BRANCH: &str = "deliver";
 
 impl Definitions {
-    /// At the holder of its gid: returns when the log has the delivery. `text` is that of its row.
+    /// At the holder of its gid: returns when the log has the delivery. One that has a time,
+    /// and is due, waits for `delay_ms_min`.
     pub(super) async fn store_delivery(
         &self,
-        origin: &RowOrigin,
+        (origin, text): (&RowOrigin, &str),
         mut delivery: Delivery,
-        text: &str,
+        delay_ms_min: u64,
         turn: Option<&RowTurn>,
     ) -> Result<(), Problem> {
         // Of two equal keys in a body, only the last would be sent.
@@ -34,10 +35,15 @@ impl Definitions {
             );
             return Err(Problem::new(&codes::WRONG_WORK, detail));
         }
-        let delay_ms = self.time_left(origin, delivery.delay.as_deref(), delivery.delay_ms)?;
+        let has_time =
+            delivery.delay.is_some() || delivery.delay_ms.is_some() || delivery.until.is_some();
+        let mut delay_ms = self.time_left(origin, delivery.delay.as_deref(), delivery.delay_ms)?;
         let now_ms = self.transactions.coordinator().transaction_time_ms();
         // The row may have waited in its table until after its time.
         delivery.until.take_if(|it| handfast_saga::time_ms(it).is_ok_and(|at_ms| at_ms <= now_ms));
+        if has_time && delivery.until.is_none() {
+            delay_ms = delay_ms.max(delay_ms_min);
+        }
         delivery.call.iter_mut().for_each(escape_call);
         delivery.message.iter_mut().for_each(escape_message);
         delivery.until.iter_mut().for_each(escape_text);
@@ -63,6 +69,14 @@ impl Definitions {
         let scope = origin.scope();
         scope.check_request(&wanted)?;
         let api = self.transactions.api_within(&scope);
+        // A client does not know this setting, so it could not refuse the row before its commit.
+        let rules = self.transactions.rules();
+        let with_long_texts = (text.len() > rules.limits.text_bytes_max).then(|| {
+            let mut rules = Rules::clone(rules);
+            rules.limits.text_bytes_max = usize::MAX;
+            rules
+        });
+        let api = with_long_texts.as_ref().map_or(api, |rules| api.with_rules(rules));
         let mut begin = api.plan_transaction(wanted, &Trace::default(), &Unlimited)?;
         api.pin_started_versions(&mut begin, 0).await?;
         self.commit_for_row(begin, text, turn).await

@@ -1,6 +1,7 @@
 //! The transaction that keeps an outbox row: it has one delivery at the resource `sagas`, whose
 //! body is the request. Its input says where the row has come from, and no edit can change that.
 
+use handfast_core::plan::Plan;
 use handfast_node_base::{
     platform::{context::Unlimited, scope::Hide as _},
     problem::{Problem, codes},
@@ -10,34 +11,81 @@ use handfast_saga::SAGAS;
 use handfast_wire::{self as wire, outbox::Request};
 use serde::{Deserialize, Serialize};
 
-use super::{RowOrigin, RowToStore, RowTurn, deliveries::escape_json, digest, may_pass};
+use super::{
+    RowOrigin, RowResult, RowToStore, RowTurn, carry_out::WithoutEffect, deliveries::escape_json,
+    digest, may_pass,
+};
 use crate::sagas::Definitions;
 
 /// After this time of retries the transaction is stuck. The retries go on, slowly.
 const STUCK_AFTER_MS: u64 = 10_000;
 const RETRY_PAUSE_MS_MAX: u64 = 30_000;
 
+/// Of the starts that wait for one saga, only the first is tried, so it can be tried often.
+const SAGA_PAUSE_MS_MAX: u64 = 1_000;
+/// The label of a start that waits for its saga.
+pub(super) const AWAITED_SAGA: &str = "awaits";
+
+/// Why a row is kept.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum KeptBecause {
+    /// It may be carried out later, as when its run exists. Signals and cancellations keep their
+    /// order until then.
+    #[default]
+    Untried,
+    /// It is carried out, and must be recognised if a restore of the database brings it back.
+    Done(RowResult),
+    /// It is refused, so it has no place in any order.
+    Refused,
+    /// Its text is not as the application has written it.
+    NoUtf8,
+    /// It starts a gid that the rows before it have cancelled, and would pass for a repeat.
+    GidIsCancelled(String),
+    /// It waits for this saga, behind the earlier starts that do.
+    AwaitsSaga(String),
+}
+
 #[derive(Serialize, Deserialize)]
-struct KeptInput {
-    outbox_row: RowOrigin,
+pub(super) struct KeptInput {
+    pub(super) outbox_row: RowOrigin,
     /// The row's text, if it cannot be the body: it is no JSON object, or too long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     request: Option<String>,
+    #[serde(default)]
+    pub(super) because: KeptBecause,
+}
+
+impl KeptInput {
+    pub(super) fn of(plan: &Plan) -> Option<Self> {
+        let terms =
+            Some(&plan.terms).filter(|terms| terms.is_from_outbox && terms.saga.is_none())?;
+        serde_json::from_str(&terms.input).ok()
+    }
+
+    /// The request, given the body of the transaction's call.
+    pub(super) fn text<'a>(&'a self, body: &'a str) -> &'a str {
+        self.request.as_deref().filter(|_| body.is_empty()).unwrap_or(body)
+    }
 }
 
 impl Definitions {
     /// Returns when the log has the transaction that keeps the row.
-    pub(super) async fn keep_row(&self, row: &RowToStore) -> Result<(), Problem> {
-        let mut body = handfast_saga::json(&row.text).ok().filter(serde_json::Value::is_object);
+    pub(super) async fn keep_row(&self, row: &RowToStore, turn: &RowTurn) -> Result<(), Problem> {
+        let is_utf8 = !matches!(row.because, KeptBecause::NoUtf8);
+        let mut body = handfast_saga::json(&row.text)
+            .ok()
+            .filter(|it: &serde_json::Value| it.is_object() && is_utf8);
         body.iter_mut().for_each(escape_json);
         let with_body = body.and_then(|body| self.plan_kept(row, Some(body)).ok());
         let request = with_body.is_none().then(|| row.text.clone());
         let mut begin = with_body.map_or_else(|| self.plan_kept(row, None), Ok)?;
-        let input = KeptInput { outbox_row: row.origin.clone(), request };
+        let input =
+            KeptInput { outbox_row: row.origin.clone(), request, because: row.because.clone() };
         if let Some(terms) = &mut begin.terms {
             terms.input = serde_json::to_string(&input).expect("text keys only");
         }
-        self.commit_for_row(begin, &row.text, None).await
+        self.commit_for_row(begin, &row.text, Some(turn)).await
     }
 
     fn plan_kept(
@@ -51,7 +99,15 @@ impl Definitions {
             wire::Call { body, ..wire::Call::new(OUTBOX, &format!("/{}", row.origin.resource)) };
         // A start behind a signal that waits for this very start would never be made.
         let is_ordered = matches!(request, Some(Request::Signal(_) | Request::Cancel(_)));
-        let order_key = gid.as_ref().filter(|_| is_ordered).map(|gid| digest(&[gid]));
+        let (order_key, cap_ms) = match (&row.because, &gid) {
+            (KeptBecause::AwaitsSaga(saga), _) => {
+                (Some(digest(&[&row.origin.resource, saga])), SAGA_PAUSE_MS_MAX)
+            }
+            (KeptBecause::Untried, Some(gid)) if is_ordered => {
+                (Some(digest(&[gid])), RETRY_PAUSE_MS_MAX)
+            }
+            _ => (None, RETRY_PAUSE_MS_MAX),
+        };
         let mut wanted = wire::TransactionRequest::default();
         wanted.gid = Some(row.gid.clone());
         wanted.branches = vec![wire::Branch {
@@ -61,7 +117,7 @@ impl Definitions {
             act: Some(call),
             retry: Some(wire::Retry {
                 within_ms: Some(STUCK_AFTER_MS),
-                cap_ms: Some(RETRY_PAUSE_MS_MAX),
+                cap_ms: Some(cap_ms),
                 ..Default::default()
             }),
             order_key: order_key.map(|digest| format!("@outbox:{digest}")),
@@ -73,7 +129,13 @@ impl Definitions {
             Some(Request::Deliver(delivery)) => delivery.labels,
             _ => wire::Labels::new(),
         };
-        let own = [("outbox", Some(row.origin.resource.clone())), ("for", gid)];
+        let cause = match &row.because {
+            KeptBecause::AwaitsSaga(saga) => (AWAITED_SAGA, Some(saga.clone())),
+            KeptBecause::Done(Some(WithoutEffect::Dropped)) => ("result", Some("dropped".into())),
+            KeptBecause::Done(Some(WithoutEffect::TooLate)) => ("result", Some("too_late".into())),
+            _ => ("result", None),
+        };
+        let own = [("outbox", Some(row.origin.resource.clone())), ("for", gid), cause];
         for (name, text) in
             own.into_iter().filter_map(|(name, it)| Some((name.into(), it?))).chain(given)
         {
@@ -125,24 +187,63 @@ impl Definitions {
     ) -> Result<(), Problem> {
         let plan =
             self.transactions.coordinator().api().stored_run(gid).await?.and_then(|it| it.plan);
-        let terms = plan.as_ref().map(|plan| &plan.terms);
-        let terms = terms.filter(|terms| terms.is_from_outbox && terms.saga.is_none());
-        let input = terms.and_then(|terms| serde_json::from_str::<KeptInput>(&terms.input).ok());
-        let KeptInput { outbox_row, request } = input.ok_or_else(|| {
+        let input = plan.as_deref().and_then(KeptInput::of).ok_or_else(|| {
             Problem::new(&codes::WRONG_WORK, "this transaction keeps no row of an outbox table")
         })?;
-        let text = request.as_deref().filter(|_| body.is_empty()).unwrap_or(body);
-        Box::pin(self.carry_out(&outbox_row, text, None)).await.map_err(|mut problem| {
-            problem.hide(&outbox_row.scope());
+        Box::pin(self.carry_out_input(&input, body)).await.map_err(|mut problem| {
+            problem.hide(&input.outbox_row.scope());
             // The row's transaction shows no cure, and a restored node may have lost the saga.
             if problem.wire().code == codes::NO_SUCH_SAGA.name {
                 problem.wire_mut().detail += "; apply it, or start or restart its worker";
             }
-            // The saga may yet be stored, and the start of the run may be in a later row.
-            let missing = [&codes::NO_SUCH_SAGA, &codes::NO_SUCH_TRANSACTION];
-            problem.wire_mut().retryable =
-                may_pass(&problem) || missing.iter().any(|code| problem.wire().code == code.name);
+            problem.wire_mut().retryable = may_come_later(&problem);
             problem
         })
     }
+
+    async fn carry_out_input(&self, input: &KeptInput, body: &str) -> Result<(), Problem> {
+        let (origin, text) = (&input.outbox_row, input.text(body));
+        let request = Request::parse(text).ok();
+        let gid = request.as_ref().and_then(|request| origin.gid_of(request));
+        match (&input.because, &gid) {
+            (KeptBecause::Done(_), _) => return Ok(()),
+            (KeptBecause::NoUtf8, _) if body.is_empty() => {
+                let detail = "the row's `request` is no UTF-8; give the right text with an edit";
+                return Err(Problem::new(&codes::WRONG_SHAPE, detail));
+            }
+            (KeptBecause::GidIsCancelled(cancelled), Some(gid)) if gid == cancelled => {
+                let detail = format!(
+                    "`{gid}` has a run, which an earlier row has cancelled; give this start \
+                     another gid, or drop it if it is a repeat"
+                );
+                return Err(Problem::new(&codes::OTHER_CONTENT, detail));
+            }
+            _ => {}
+        }
+        let done = match (request, gid) {
+            (Some(Request::Start(start)), Some(gid)) => {
+                self.start_before_waiting_rows((origin, text), &start, &gid).await
+            }
+            _ => self.carry_out((origin, text), None, None).await.map(drop),
+        };
+        match (done, &input.because) {
+            // A stuck delivery would hold up the starts behind it.
+            (Err(problem), KeptBecause::AwaitsSaga(_)) if !may_come_later(&problem) => {
+                let mut row =
+                    self.read_row(0, origin.clone(), text.as_bytes()).kept(KeptBecause::Refused);
+                row.gid = format!("{}row-{}", origin.prefix(), digest(&[&row.gid]));
+                let stored = self.store_rows(vec![row], false).await.pop();
+                let unknown =
+                    || Problem::new(&codes::UNKNOWN, "it is not known whether the row is kept");
+                stored.ok_or_else(unknown)?.1
+            }
+            (done, _) => done,
+        }
+    }
+}
+
+/// The saga may yet be stored, and the start of the run may be in a later row.
+pub(crate) fn may_come_later(problem: &Problem) -> bool {
+    let missing = [&codes::NO_SUCH_SAGA, &codes::NO_SUCH_TRANSACTION];
+    may_pass(problem) || missing.iter().any(|code| problem.wire().code == code.name)
 }

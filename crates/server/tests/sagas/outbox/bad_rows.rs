@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Waits until the overview names this trouble of the table, and returns the table's status.
-async fn has_trouble(world: &World, words: &str) -> Json {
+pub(super) async fn has_trouble(world: &World, words: &str) -> Json {
     let pauses = Pauses::start();
     let mut status = Json::Null;
     let looks = async {
@@ -31,13 +31,21 @@ async fn has_trouble(world: &World, words: &str) -> Json {
 }
 
 /// Waits until a kept row is stuck, and returns its gid and its last answer.
-async fn stuck(world: &World, gid: &Json) -> (String, String) {
+pub(super) async fn stuck(world: &World, gid: &Json) -> (String, String) {
     let gid = gid.as_str().unwrap();
     let kept = shows(world, gid, |kept| kept["stuck"] == true).await;
     (gid.into(), kept["branches"][0].to_string())
 }
 
-async fn finding(world: &World) -> Json {
+pub(super) async fn edit(world: &World, kept: &Json, request: Json) {
+    let call = json!({ "call": "OUTBOX /shop", "body": request });
+    let branch = json!({ "name": "request", "resource": "sagas", "kind": "deliver", "do": call });
+    let path = format!("/v1/transactions/{}:edit", kept.as_str().unwrap());
+    let edited = world.post(&path, json!({ "branch": branch, "reason": "a typo" })).await;
+    assert!(edited.status.is_success(), "{}", edited.body);
+}
+
+pub(super) async fn finding(world: &World) -> Json {
     let mut checked = world.post("/v1/resources/shop:check", "").await.body;
     checked["findings"].as_array_mut().unwrap().pop().unwrap()["code"].take()
 }
@@ -86,28 +94,22 @@ async fn a_bad_row_is_a_stuck_transaction_with_its_cause_and_can_be_mended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stuck_signal_holds_up_the_later_rows_of_its_run_also_after_an_edit() {
+async fn a_stuck_signal_holds_up_no_cancellation_and_can_be_mended() {
     let Some(mut shop) = Shop::new(SERVERS[0]).await else { return };
     let (world, _service) = shop.node(&[]).await;
-    let signal = |name| json!({ "signal": name, "gid": "ann" });
-    shop.insert(&[start("ann", "A1"), signal("pament"), json!({ "cancel": "ann" })]).await;
+    shop.insert(&[start("ann", "A1"), start("bob", "B2")]).await;
+    waits_for_payment(&world, "bob").await;
+    let signal = |name, gid| json!({ "signal": name, "gid": gid });
+    shop.insert(&[signal("pament", "ann"), signal("pament", "bob"), json!({ "cancel": "bob" })])
+        .await;
+    ends(&world, "bob", "aborted").await;
     shop.is_drained().await;
-    let rows = listed(&world, "label=for%3Dann").await;
-    let is_stuck = async || listed(&world, "state=stuck").await.pop();
-    let pauses = Pauses::start();
-    while is_stuck().await.is_none() {
-        pauses.wait().await;
-    }
-    let kept = is_stuck().await.unwrap();
+    let kept = listed(&world, "label=for%3Dann").await.remove(0);
     for name in ["paymant", "payment"] {
         stuck(&world, &kept).await;
-        let call = json!({ "call": "OUTBOX /shop", "body": signal(name) });
-        let branch =
-            json!({ "name": "request", "resource": "sagas", "kind": "deliver", "do": call });
-        let path = format!("/v1/transactions/{}:edit", kept.as_str().unwrap());
-        world.post(&path, json!({ "branch": branch, "reason": "a typo" })).await;
+        edit(&world, &kept, signal(name, "ann")).await;
     }
-    for gid in rows.iter().map(|gid| gid.as_str().unwrap()).chain(["ann"]) {
+    for gid in [kept.as_str().unwrap(), "ann"] {
         ends(&world, gid, "committed").await;
     }
 }
@@ -220,6 +222,11 @@ async fn rows_have_the_scope_of_the_tables_token() {
         ("auth.tokens.shop.prefixes", "shop-"),
         ("auth.tokens.shop.sagas", "booking"),
     ];
+    let without_token = [&shop.flags()[..], &flags[..1], &flags[2..]].concat();
+    let world = world.restart_as(&without_token).await;
+    let overview = Request::get("/v1/overview").header("authorization", format!("Bearer {TOKEN}"));
+    let trouble = world.send(overview.body(Body::empty()).unwrap()).await.body["outboxes"].take();
+    assert!(trouble.to_string().contains("`resources.shop.outbox_token`"), "{trouble}");
     let world = world.restart_as(&[&shop.flags()[..], &flags].concat()).await;
     let mut unnamed = start("", "A1");
     unnamed.as_object_mut().unwrap().remove("gid");

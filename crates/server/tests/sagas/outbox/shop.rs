@@ -109,6 +109,23 @@ impl Shop {
         self.run(&self.insertion_of_texts(requests.iter().map(Json::to_string))).await;
     }
 
+    /// As [`Shop::insert`], for a row that was written so many seconds ago.
+    pub async fn insert_aged(&mut self, request: &Json, seconds: u32) {
+        let now = if self.is_postgres() { "now()" } else { "UTC_TIMESTAMP(3)" };
+        self.run(&format!(
+            "INSERT INTO handfast_outbox (written_at, request) \
+             VALUES ({now} - INTERVAL '{seconds}' SECOND, '{request}')"
+        ))
+        .await;
+    }
+
+    /// Takes away the node's right to read the table, or gives it back.
+    pub async fn set_readable(&mut self, is_readable: bool) {
+        let (verb, to) = if is_readable { ("GRANT", "TO") } else { ("REVOKE", "FROM") };
+        let host = if self.is_postgres() { "" } else { "@'127.0.0.1'" };
+        self.run(&format!("{verb} SELECT ON handfast_outbox {to} {}{host}", self.name)).await;
+    }
+
     /// Empties the table, whose next row gets the number 1.
     pub async fn restart_numbers(&mut self) {
         let option = if self.is_postgres() { "RESTART IDENTITY" } else { "" };

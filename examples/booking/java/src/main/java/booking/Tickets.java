@@ -15,7 +15,7 @@ class Tickets {
   }
 
   int quote(Input input) {
-    // After an outage, the run can begin before the node has read its cancellation.
+    // A run can leave its queue before the node has read its cancellation.
     String cancelled = "SELECT status = 'cancelling' FROM bookings WHERE id = ?";
     if (db.sql(cancelled).param(input.id()).query(Boolean.class).single()) {
       throw new Refused("cancelled");

@@ -169,6 +169,7 @@ public interface Wire {
     String UNDO = "undo";
     String UNDO_RETRY = "undo_retry";
     String UNTIL = "until";
+    String UNUSED = "unused";
     String WHEN = "when";
     String WITHIN = "within";
     String WITHIN_MS = "within_ms";
