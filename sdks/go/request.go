@@ -128,6 +128,9 @@ type Branch struct {
 	Until any `api:"until,templates"`
 	// OnTimeout is "abort" or "continue".
 	OnTimeout string `api:"on_timeout"`
+	// Unused is "drop" to drop a signal that the wait did not take. Otherwise a late or second
+	// signal from the outbox table is shown to an operator.
+	Unused string `api:"unused"`
 }
 
 // Call is a request to a service, statements for a database, or a command for a broker.

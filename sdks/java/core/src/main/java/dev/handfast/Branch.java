@@ -299,6 +299,14 @@ public final class Branch extends Fields {
     return new Branch(plus(Wire.Branch.ON_TIMEOUT, choice));
   }
 
+  /**
+   * With {@code drop}, a signal that the wait did not take is dropped. Otherwise a late or second
+   * signal from the outbox table is shown to an operator.
+   */
+  public Branch unused(String choice) {
+    return new Branch(plus(Wire.Branch.UNUSED, choice));
+  }
+
   /** The name of the branch. */
   public String name() {
     return (String) fields.get(Wire.Branch.NAME);
