@@ -71,6 +71,7 @@ pub struct Definitions {
     /// The sagas whose restarts all nodes are known to look for.
     announced_restarts: Arc<tokio::sync::Mutex<BTreeSet<String>>>,
     pending_restarts: Arc<restart::PendingRestarts>,
+    waiting_rows: Arc<parking_lot::Mutex<outbox::WaitingRows>>,
 }
 
 impl Definitions {
@@ -86,6 +87,7 @@ impl Definitions {
             users: Arc::default(),
             freshness: Arc::default(),
             announced_restarts: Arc::default(),
+            waiting_rows: Arc::default(),
             pending_restarts: Arc::default(),
             scope: Scope::ALL,
             marked_route: None,

@@ -102,6 +102,7 @@ const NOT_SPREAD: &[&str] = &[
     // Each share has its own `waiting_max`, and counts a target's failures by itself.
     "responses::backlogs::at_waiting_max_only_new_work_for_the_backlog_is_refused",
     "sagas::outbox::bad_rows::a_full_node_leaves_rows_in_the_table",
+    "sagas::outbox::outages::a_signal_passes_the_rows_that_wait_at_a_full_node",
     "responses::backlogs::bad_messages_at_both_ends_of_a_backlog_do_not_hold_it_back",
     // It asks the owner, and only the share that has found the branch is fenced.
     "sessions::strays::a_later_branch_of_a_node_stops_this_one",

@@ -57,6 +57,8 @@ struct Outbox {
     scope: Option<Scope>,
     /// Whether it has no `outbox_token`, so that its rows could do what other tokens may not.
     ignores_scopes: bool,
+    /// The resources of all tables.
+    resources: Arc<[String]>,
     /// For each table, up to which time its signals and cancellations have reached their runs.
     read_to_ms: Arc<[AtomicU64]>,
     /// Its place among those.
@@ -114,6 +116,7 @@ impl Outboxes {
         let (drained, others): (Vec<_>, Vec<_>) = all.partition(|(resource, _)| resource.outbox);
         let limits = RowLimits { bytes_max: REQUEST_BYTES_MAX, age_ms_max };
         let read_to_ms: Arc<[_]> = drained.iter().map(|_| AtomicU64::new(0)).collect();
+        let resources: Arc<[_]> = drained.iter().map(|(it, _)| it.name.clone()).collect();
         let has_scopes = config.scopes.values().any(|scope| *scope != Scope::ALL);
         let open = |(index, (resource, settings)): (_, (&Resource, _))| {
             let scope_of = |token| config.scopes.get(token).cloned().unwrap_or_default();
@@ -122,6 +125,7 @@ impl Outboxes {
                 limits,
                 scope: resource.outbox_token.as_ref().map(scope_of),
                 ignores_scopes: has_scopes && resource.outbox_token.is_none(),
+                resources: Arc::clone(&resources),
                 read_to_ms: Arc::clone(&read_to_ms),
                 index,
                 coordinator: coordinator.clone(),

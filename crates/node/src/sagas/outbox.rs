@@ -28,6 +28,7 @@ pub(crate) use self::{
     carry_out::{CarryOutRow, RowResult},
     keep::{KeptBecause, may_come_later},
     turns::{RowLane, RowTurn},
+    waiting::WaitingRows,
 };
 use super::Definitions;
 
@@ -43,6 +44,8 @@ pub(crate) struct RowOrigin {
     /// The resource whose table has the row.
     pub(crate) resource: String,
     pub(crate) id: String,
+    #[serde(default)]
+    pub(crate) number: i64,
     /// When the row was inserted, by the clock of the transactions.
     pub(crate) written_at_ms: u64,
     /// That of the resource's `outbox_token`.
@@ -194,7 +197,7 @@ impl RowToStore {
 
     /// The same row, for a transaction that keeps it.
     pub(crate) fn kept(self, because: KeptBecause) -> Self {
-        Self { gid: self.kept_gid(), is_kept: true, because, cancellation: None, ..self }
+        Self { gid: self.kept_gid(), is_kept: true, because, ..self }
     }
 
     /// Gives a start its place among those that wait for the same saga.
@@ -210,13 +213,13 @@ impl RowToStore {
 
 impl Definitions {
     /// Finds out where and in which order a row is to be stored.
-    pub(crate) fn read_row(&self, number: i64, origin: RowOrigin, bytes: &[u8]) -> RowToStore {
+    pub(crate) fn read_row(&self, origin: RowOrigin, bytes: &[u8]) -> RowToStore {
         let text = String::from_utf8_lossy(bytes);
         let is_utf8 = matches!(text, Cow::Borrowed(_));
         let request = Request::parse(&text).ok().filter(|_| is_utf8);
         let gid = request.as_ref().and_then(|request| origin.gid_of(request));
         let mut row = RowToStore {
-            number,
+            number: origin.number,
             origin,
             text: text.into_owned(),
             lanes: Vec::from_iter(gid.clone().map(RowLane::Gid)),
@@ -246,8 +249,9 @@ impl Definitions {
         row
     }
 
-    /// Brings a signal or a cancellation to its run.
+    /// Brings a signal or a cancellation to its run, after those that have waited for that run.
     pub(crate) async fn apply_row(&self, row: &RowToStore) -> Result<RowResult, Problem> {
+        self.apply_waiting(self.waiting_rows(row.about()).await?).await?;
         Box::pin(self.carry_out((&row.origin, &row.text), None, None)).await
     }
 

@@ -65,15 +65,18 @@ impl Outbox {
         self: &Arc<Self>,
         reader: &mut Reader<'_>,
     ) -> Result<std::convert::Infallible, OutboxFault> {
+        let loaded = self.sagas.load_waiting_rows(&self.resources).await;
+        loaded.map_err(|problem| OutboxFault::Failed(problem.line()))?;
         let mut table = OutboxTable::open(&self.settings, self.limits).await?;
         let mut next_table = JoinSet::new();
         let mut floor = ReadFloor::default();
         let (mut has_moved, mut has_left_signal, mut is_survey_due) = (false, false, true);
+        let mut was_full = false;
         let mut last_row_at = reader.began;
         let mut survey_at = Instant::now();
         loop {
-            let may_rise =
-                (has_moved || is_survey_due) && floor.highest_seen - floor.floor >= FLOOR_LAG;
+            let may_rise = (has_moved || was_full || is_survey_due)
+                && floor.highest_seen - floor.floor >= FLOOR_LAG;
             let settled = if may_rise { table.settled(floor).await? } else { 0 };
             let asked_at_ms = self.coordinator.transaction_time_ms();
             let page = table.read(floor.floor, WantedRows::All).await?;
@@ -91,6 +94,7 @@ impl Outbox {
                 floor.note_read(settled, last_row, taken.first_left.or(after_page));
             }
             has_moved = taken.count > 0 || floor != before;
+            was_full = page.is_full;
             let mut is_complete = !page.is_full && !has_left_signal;
             if std::mem::take(&mut is_survey_due) {
                 let survey_began = Instant::now();
@@ -103,6 +107,7 @@ impl Outbox {
                     (floor, is_complete) = (ReadFloor::default(), false);
                 }
                 self.note_set_aside(&survey);
+                Box::pin(self.sagas.sweep_waiting_rows()).await;
             }
             if is_complete {
                 self.note_read(asked_at_ms);

@@ -134,9 +134,7 @@ impl Reader<'_> {
         };
         let by_gid = |row: &RowToStore| (row.about().to_owned(), row.clone());
         let in_page: HashMap<_, _> = parsed.iter().rev().filter(is_new).map(by_gid).collect();
-        for row in
-            parsed.iter_mut().filter(|row| !row.is_kept() && !row.is_signal_or_cancellation())
-        {
+        for row in parsed.iter_mut().filter(|row| !row.is_signal_or_cancellation()) {
             if let Some(cancellation) =
                 in_page.get(row.about()).or(self.cancellations_ahead.get(row.about()))
             {
@@ -209,7 +207,10 @@ impl Reader<'_> {
                 };
                 to_keep.push(parsed[at].clone().kept(because));
             }
+            let is_waiting = |row: &&RowToStore| matches!(row.because, KeptBecause::Untried);
+            let waiting = Vec::from_iter(to_keep.iter().filter(is_waiting).cloned());
             results.extend(sagas.store_rows(to_keep, false).await);
+            waiting.iter().for_each(|row| sagas.note_waiting_row(row));
             for row in wave.iter().map(|at| &parsed[*at]) {
                 if !matches!(results.get(&row.number()), Some(Ok(()))) {
                     blocked.extend(row.lanes());
@@ -228,9 +229,13 @@ impl Reader<'_> {
         let gid = row.about();
         let follows_cancellation =
             matches!(row.kind, RowKind::Start { .. }) && cancelled.contains(gid);
-        Ok(match follows_cancellation && Box::pin(self.outbox.sagas.has_gid(gid)).await? {
-            true => row.clone().kept(KeptBecause::GidIsCancelled(gid.into())),
-            false => row.clone(),
-        })
+        let (sagas, mut row) = (&self.outbox.sagas, row.clone());
+        if follows_cancellation && Box::pin(sagas.has_gid(gid)).await? {
+            return Ok(row.kept(KeptBecause::GidIsCancelled(gid.into())));
+        }
+        if !row.is_kept() {
+            sagas.add_waiting_cancellation(&mut row).await?;
+        }
+        Ok(row)
     }
 }

@@ -55,10 +55,11 @@ impl<'a> Reader<'a> {
             let origin = RowOrigin {
                 resource: settings.name.clone(),
                 id: row.id.clone(),
+                number: row.number,
                 written_at_ms: read_at_ms.saturating_sub(row.age_ms),
                 scope: scope.clone(),
             };
-            sagas.read_row(row.number, origin, row.request.as_deref().unwrap_or_default())
+            sagas.read_row(origin, row.request.as_deref().unwrap_or_default())
         };
         rows.iter().map(parse).collect()
     }

@@ -8,16 +8,21 @@ use handfast_node_base::{
     problem::{Problem, codes},
 };
 use handfast_node_coordinator::{
-    Coordinator, HolderResponse, OperatorCommand, SagaStarter as _, encode_response,
+    HolderResponse, OperatorCommand, SagaStarter as _, encode_response,
 };
+use handfast_saga::template::strings_in;
 use handfast_wire::{
-    self as wire,
+    self as wire, RawJson,
     outbox::{self, Request},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{RowOrigin, RowTurn, deliveries::BRANCH};
 use crate::sagas::{Definitions, Start, StartOrigin};
+
+/// With a delay, a start calls nothing before its cancellation. If the node stops in between, that
+/// timer waits for the table. It is short, because a restart of the run keeps it.
+const CANCELLED_DELAY_MS: u64 = 5_000;
 
 /// Carries out a request at the holder of its gid.
 #[derive(Clone, Serialize, Deserialize)]
@@ -94,8 +99,7 @@ impl Definitions {
         turn: Option<&Arc<RowTurn>>,
     ) -> Result<RowResult, Problem> {
         self.transactions.check_active().await?;
-        // With a delay it calls nothing before its cancellation, even if the node stops in between.
-        let delay_ms_min = if cancellation.is_some() { Coordinator::OUTBOX_HOLD_MS_MAX } else { 0 };
+        let delay_ms_min = if cancellation.is_some() { CANCELLED_DELAY_MS } else { 0 };
         match request {
             Request::Start(start) => {
                 self.start_for_row(origin, (gid, start), delay_ms_min, turn).await?
@@ -168,7 +172,8 @@ impl Definitions {
         origin: &RowOrigin,
         row: outbox::Signal,
     ) -> Result<RowResult, Problem> {
-        let signal = wire::SendSignal { name: row.name, data: row.data.unwrap_or_default() };
+        let data = row.data.map(without_escapes).unwrap_or_default();
+        let signal = wire::SendSignal { name: row.name, data };
         let (scope, sent) = (origin.scope(), (&signal, origin.written_at_ms));
         let api = self.transactions.api_within(&scope);
         let cause = match api.signal_sent_at(&row.gid, sent, &sender(origin)).await {
@@ -219,9 +224,14 @@ impl Definitions {
         if run.outcome != wire::Outcome::Committed && !run.past_no_return {
             return Err(refusal);
         }
-        let is_delayed_delivery = run.saga.is_none()
-            && matches!(&run.branches[..], [only] if only.name == BRANCH && only.waiting.is_some());
-        if is_delayed_delivery {
+        let delivery = match &run.branches[..] {
+            [only] if only.name == BRANCH && run.saga.is_none() => Some(only),
+            _ => None,
+        };
+        if delivery.is_some_and(|it| it.skipped == Some(wire::Skipped::Cancelled)) {
+            return Ok(None);
+        }
+        if delivery.is_some_and(|it| it.waiting.is_some()) {
             let delivery = wire::CancelDelivery { branch: BRANCH.into() };
             match api.cancel(&row.gid, delivery, &sender(origin)).await {
                 Err(late) if late.wire().code == codes::TOO_LATE.name => {}
@@ -244,6 +254,21 @@ impl Definitions {
     ) -> BoxFuture<'a, Result<RowResult, Problem>> {
         Box::pin(self.carry_out((origin, text), None, None))
     }
+}
+
+/// Clients write rows in ASCII, and those escapes must not count against the limit of the data.
+fn without_escapes(json: RawJson) -> RawJson {
+    let text = json.text();
+    let (mut plain, mut rest) = (String::new(), 0);
+    for place in strings_in(text).filter(|place| text[place.clone()].contains("\\u")) {
+        let Ok(string) = serde_json::from_str::<serde_json::Value>(&text[place.clone()]) else {
+            continue;
+        };
+        plain += &text[rest..place.start];
+        plain += &string.to_string();
+        rest = place.end;
+    }
+    serde_json::from_str(&(plain + &text[rest..])).unwrap_or(json)
 }
 
 /// Stands for the token's name in the run's history.

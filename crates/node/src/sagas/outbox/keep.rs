@@ -12,8 +12,8 @@ use handfast_wire::{self as wire, outbox::Request};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    RowOrigin, RowResult, RowToStore, RowTurn, carry_out::WithoutEffect, deliveries::escape_json,
-    digest, may_pass,
+    CarryOutRow, RowOrigin, RowResult, RowToStore, RowTurn, carry_out::WithoutEffect,
+    deliveries::escape_json, digest, may_pass,
 };
 use crate::sagas::Definitions;
 
@@ -54,6 +54,9 @@ pub(super) struct KeptInput {
     request: Option<String>,
     #[serde(default)]
     pub(super) because: KeptBecause,
+    /// For a start that waits for its saga: a cancellation that may still be in the table then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cancellation: Option<Box<CarryOutRow>>,
 }
 
 impl KeptInput {
@@ -80,8 +83,10 @@ impl Definitions {
         let with_body = body.and_then(|body| self.plan_kept(row, Some(body)).ok());
         let request = with_body.is_none().then(|| row.text.clone());
         let mut begin = with_body.map_or_else(|| self.plan_kept(row, None), Ok)?;
-        let input =
-            KeptInput { outbox_row: row.origin.clone(), request, because: row.because.clone() };
+        let because = row.because.clone();
+        let cancellation =
+            row.cancellation.clone().filter(|_| matches!(because, KeptBecause::AwaitsSaga(_)));
+        let input = KeptInput { outbox_row: row.origin.clone(), request, because, cancellation };
         if let Some(terms) = &mut begin.terms {
             terms.input = serde_json::to_string(&input).expect("text keys only");
         }
@@ -222,15 +227,23 @@ impl Definitions {
         }
         let done = match (request, gid) {
             (Some(Request::Start(start)), Some(gid)) => {
-                self.start_before_waiting_rows((origin, text), &start, &gid).await
+                let cancellation = input.cancellation.as_deref();
+                self.start_before_waiting_rows((origin, text), (&start, &gid), cancellation).await
             }
-            _ => self.carry_out((origin, text), None, None).await.map(drop),
+            _ => match self.carry_out((origin, text), None, None).await {
+                // Its transaction can get no label any more, and must not look as if it had worked.
+                Ok(Some(WithoutEffect::TooLate)) => {
+                    let detail = "the cancellation has come too late; drop this row";
+                    Err(Problem::new(&codes::TOO_LATE, detail))
+                }
+                done => done.map(drop),
+            },
         };
         match (done, &input.because) {
             // A stuck delivery would hold up the starts behind it.
             (Err(problem), KeptBecause::AwaitsSaga(_)) if !may_come_later(&problem) => {
                 let mut row =
-                    self.read_row(0, origin.clone(), text.as_bytes()).kept(KeptBecause::Refused);
+                    self.read_row(origin.clone(), text.as_bytes()).kept(KeptBecause::Refused);
                 row.gid = format!("{}row-{}", origin.prefix(), digest(&[&row.gid]));
                 let stored = self.store_rows(vec![row], false).await.pop();
                 let unknown =

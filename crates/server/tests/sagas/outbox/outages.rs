@@ -161,6 +161,7 @@ async fn an_order_that_the_table_has_cancelled_calls_nothing() {
         shows(&world, "due", |it| it["branches"][0]["skipped"] == "cancelled").await;
         shop.is_drained().await;
         assert_eq!(holders(&service), ["bob"]);
+        assert_eq!(listed(&world, "label=result%3Dtoo_late").await, [""; 0]);
         let unused = shows_rows(&world, "state=stuck", 1).await.remove(0);
         assert!(stuck(&world, &unused).await.1.contains("`ann` has not used the signal"));
     };
@@ -179,6 +180,25 @@ async fn a_mended_start_gets_the_cancellation_that_has_waited_for_it() {
     edit(&world, &kept, start("ann", "A1")).await;
     ends(&world, "ann", "aborted").await;
     assert_eq!(holders(&service), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_wait_for_their_run_are_not_overtaken_also_after_a_restart() {
+    let Some(mut shop) = Shop::new(SERVERS[0]).await else { return };
+    let (mut world, service) = shop.node(&[]).await;
+    for (cancelled, paid, restarts) in [("ann", "bob", false), ("cat", "dan", true)] {
+        shop.insert(&[json!({ "cancel": cancelled }), payment(paid, 1)]).await;
+        shop.is_drained().await;
+        if restarts {
+            world = world.restart().await;
+        }
+        let starts = [cancelled, paid].map(|gid| start(gid, gid));
+        shop.insert(&[&starts[..], &[payment(cancelled, 1), payment(paid, 2)]].concat()).await;
+        ends(&world, cancelled, "aborted").await;
+        let run = shows(&world, paid, |run| run["state"] == "committed").await;
+        assert_eq!(run["branches"][1]["output"]["charge"], 1);
+    }
+    assert_eq!(holders(&service), ["bob", "dan"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     sagas::queues::{hall, is_queued_behind, listed, waits_for_payment},
-    services::ends,
+    services::{ends, shows},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -41,6 +41,23 @@ async fn a_row_has_the_limits_that_the_clients_know() {
     shop.insert(&[long, json!({ "deliver": "hall", "gid": "mail", "do": call })]).await;
     waits_for_payment(&world, "ann").await;
     ends(&world, "mail", "committed").await;
+    let data = "\\u00e9".repeat(32_000);
+    let signal = format!(r#"{{"signal": "payment", "gid": "ann", "data": ["{data}", 1.10]}}"#);
+    shop.run(&shop.insertion_of_texts([signal])).await;
+    let paid = shows(&world, "ann", |run| run["state"] == "committed").await;
+    assert_eq!(paid["branches"][1]["output"][0], "é".repeat(32_000));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_of_rows_that_are_set_aside_holds_up_no_other() {
+    for server in SERVERS {
+        let Some(mut shop) = Shop::new(server).await else { continue };
+        shop.insert(&vec![json!({}); 600]).await;
+        shop.run("UPDATE handfast_outbox SET written_at = '2001-01-01'").await;
+        let (world, _service) = shop.node(&[]).await;
+        shop.insert(&[start("ann", "A1")]).await;
+        waits_for_payment(&world, "ann").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
