@@ -40,6 +40,7 @@ takeover_after_ms = 30000
 [resources.bank]
 url = "{postgres}/postgres"
 outbox = true
+outbox_token = "operator"
 
 [resources.shop]
 url = "service+http://{service}"

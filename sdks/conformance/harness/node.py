@@ -41,7 +41,7 @@ class Node:
             if name in may_decide:
                 lines.append("may_decide = true")
             if name in outboxes:
-                lines.append("outbox = true")
+                lines.append('outbox = true\noutbox_token = "writer"')
         config = directory / "handfast.toml"
         self._settings = "\n".join(lines)
         config.write_text(self._settings)
