@@ -19,7 +19,8 @@ pub enum OutboxCommand {
         database: OutboxDatabase,
     },
     /// Drop a row that is stuck, so that it never takes effect.
-    Drop {
+    #[command(alias = "delete")]
+    Rm {
         #[command(flatten)]
         node: Node,
         /// The gid of the transaction that keeps the row.

@@ -12,7 +12,7 @@ use crate::{
 pub async fn run(args: Outbox, output: &Output) -> Result<Exit, Failure> {
     let database = match args.command {
         OutboxCommand::Schema { database } => database,
-        OutboxCommand::Drop { node, gid, reason, confirm } => {
+        OutboxCommand::Rm { node, gid, reason, confirm } => {
             return tx::drop_row(&client(&node)?, &gid, reason, confirm, output).await;
         }
     };
