@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use handfast_participants::outbox::{OutboxFault, OutboxPage, OutboxRow, OutboxTable, WantedRows};
 use tokio::time::Instant;
 
-use super::reader::Reader;
+use super::reader::TableReader;
 use crate::sagas::outbox::{RowKind, RowResult, RowToStore, may_come_later};
 
 /// The time until the next look, as a multiple of a look's duration.
@@ -25,7 +25,7 @@ struct Look {
     holds_timers: bool,
 }
 
-impl Reader<'_> {
+impl TableReader<'_> {
     /// Looks at the rows above `floor`, if the last look is long ago, or older than a row of the
     /// page.
     pub(super) async fn look_ahead_if_due(

@@ -16,7 +16,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Outbox, RowAge, reader::Reader};
+use super::{Outbox, RowAge, reader::TableReader};
 
 /// The pause between two reads is this part of the time since the last row, within these bounds.
 const IDLE_TIME_PER_PAUSE: u32 = 16;
@@ -41,7 +41,7 @@ impl Outbox {
                 self.settings.name
             )));
         }
-        let mut reader = Reader::new(&self);
+        let mut reader = TableReader::new(&self);
         loop {
             let trouble = match self.coordinator.api().check_may_queue() {
                 Err(older_nodes) => older_nodes.line(),
@@ -63,7 +63,7 @@ impl Outbox {
     /// A new connection may lead to a restored database, so it begins with the first row.
     async fn drain_until_fault(
         self: &Arc<Self>,
-        reader: &mut Reader<'_>,
+        reader: &mut TableReader<'_>,
     ) -> Result<std::convert::Infallible, OutboxFault> {
         let loaded = self.sagas.load_waiting_rows(&self.resources).await;
         loaded.map_err(|problem| OutboxFault::Failed(problem.line()))?;

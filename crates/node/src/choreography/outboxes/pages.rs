@@ -12,7 +12,7 @@ use handfast_node_base::problem::{Problem, codes};
 use handfast_participants::outbox::{OutboxFault, OutboxPage, OutboxRow, OutboxTable};
 use handfast_runtime::stop_point;
 
-use super::{RowAge, reader::Reader};
+use super::{RowAge, reader::TableReader};
 use crate::sagas::outbox::{KeptBecause, RowKind, RowLane, RowToStore, may_come_later, may_pass};
 
 /// After its start, the node leaves the rows of an unknown saga for so long in the table, from
@@ -33,7 +33,7 @@ pub(super) struct TakenPage {
 /// For the number of each row, whether it is stored. A row that is missing may be stored or not.
 type StoredRows = BTreeMap<i64, Result<(), Problem>>;
 
-impl Reader<'_> {
+impl TableReader<'_> {
     /// `read_at_ms` is the time from which the rows' ages count.
     pub(super) async fn take_page(
         &mut self,

@@ -18,7 +18,7 @@ use crate::sagas::outbox::{RowOrigin, RowResult, RowToStore};
 /// No operator has dropped or mended a younger row, which a restore has then brought back.
 const RESTORED_AFTER_MS: u64 = 500;
 
-pub(super) struct Reader<'a> {
+pub(super) struct TableReader<'a> {
     pub(super) outbox: &'a Outbox,
     /// When the node has begun to drain.
     pub(super) began: Instant,
@@ -35,7 +35,7 @@ pub(super) struct Reader<'a> {
     pub(super) sagas_without_waiting: HashSet<String>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> TableReader<'a> {
     pub(super) fn new(outbox: &'a Outbox) -> Self {
         Self {
             outbox,
