@@ -32,6 +32,20 @@ pub(super) const DEADLINE_MS_MAX: u64 = WAIT_MS_MAX;
 /// The default deadline of a transaction that waits for `:commit` or `:abort`.
 const DEADLINE_MS: u64 = 60_000;
 
+// Clients check their requests by their own table, which must not drift from the node's limits.
+const _: () = {
+    use handfast_core::limits as of_core;
+    use handfast_saga::labels;
+    use handfast_wire::limits as of_clients;
+
+    assert!(of_clients::NAME_BYTES_MAX == of_core::NAME_BYTES_MAX);
+    assert!(of_clients::SIGNAL_DATA_BYTES_MAX == of_core::OUTPUT_BYTES_MAX);
+    assert!(of_clients::REASON_BYTES_MAX == of_core::REASON_BYTES_MAX);
+    assert!(of_clients::LABELS_MAX == labels::LABELS_MAX);
+    assert!(of_clients::LABEL_BYTES_MAX == labels::TEXT_BYTES_MAX);
+    assert!(of_clients::DELAY_MS_MAX == WAIT_MS_MAX);
+};
+
 /// Whether a request needs a plan, because it has more than independent branches that prepare.
 pub(super) fn is_needed(request: &TransactionRequest) -> bool {
     let TransactionRequest { open, deadline_ms, input, ask, branches, .. } = request;
