@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use handfast_core::{
-    plan::{Kind, Planned},
+    plan::{Kind, Plan},
     transaction::{Index, Input, Known, Timer, Transaction, WaitsFor},
 };
 use handfast_node_base::platform::{
@@ -90,16 +90,19 @@ impl ReplyTimeouts {
     }
 }
 
+/// Whether a branch may be prepared during the `wait` of this branch, or else at any time. It would
+/// keep its locks for as long as a timer is held.
+pub(super) fn may_hold_locks(plan: &Plan, wait: Option<Index>) -> bool {
+    let mut preparing = plan.branches.iter().filter(|it| it.kind == Kind::Prepare);
+    preparing.any(|it| it.work.is_session() || wait.is_none_or(|at| !it.after.contains(&at)))
+}
+
 impl Execution {
     /// When a branch's wait for a reply ends, if its timeout is fired here and not by its timer.
     pub(crate) fn held_timeout_ms(&self, known: &Known, at: Index) -> Option<u64> {
         let wait = known.waits(at).filter(|wait| wait.what == WaitsFor::Reply)?;
         self.resources.publisher(&known.branches[usize::from(at)].resource)?;
-        // It would keep its locks for as long.
-        let may_be_prepared = |it: &Planned| {
-            it.kind == Kind::Prepare && (it.work.is_session() || !it.after.contains(&at))
-        };
-        let holds_locks = known.plan.as_ref()?.branches.iter().any(may_be_prepared);
+        let holds_locks = may_hold_locks(known.plan.as_ref()?, Some(at));
         // After a loss, an operator decides when timers fire.
         wait.until_ms.filter(|_| !holds_locks && !self.runs.loss().is_before(known.run))
     }

@@ -117,14 +117,13 @@ impl Outboxes {
         let limits = RowLimits { bytes_max: REQUEST_BYTES_MAX, age_ms_max };
         let read_to_ms: Arc<[_]> = drained.iter().map(|_| AtomicU64::new(0)).collect();
         let resources: Arc<[_]> = drained.iter().map(|(it, _)| it.name.clone()).collect();
-        let has_scopes = config.scopes.values().any(|scope| *scope != Scope::ALL);
         let open = |(index, (resource, settings)): (_, (&Resource, _))| {
             let scope_of = |token| config.scopes.get(token).cloned().unwrap_or_default();
             Arc::new(Outbox {
                 settings,
                 limits,
                 scope: resource.outbox_token.as_ref().map(scope_of),
-                ignores_scopes: has_scopes && resource.outbox_token.is_none(),
+                ignores_scopes: !config.scopes.is_empty() && resource.outbox_token.is_none(),
                 resources: Arc::clone(&resources),
                 read_to_ms: Arc::clone(&read_to_ms),
                 index,

@@ -5,16 +5,11 @@
 
 use std::sync::Arc;
 
-use handfast_core::{
-    id::RunId,
-    plan::{Kind, Patience, Plan},
-    retry,
-    transaction::Timer,
-};
+use handfast_core::{id::RunId, plan::Patience, retry, transaction::Timer};
 use handfast_runtime::Armed;
 
 use super::Turn;
-use crate::runs::ResourceIndex;
+use crate::{execution::reply_timeouts::may_hold_locks, runs::ResourceIndex};
 
 /// The longest wait of the default retry policies.
 const LONG_WAIT_MS: u64 = Patience::UNTIL_DONE.cap_ms;
@@ -62,12 +57,13 @@ impl Turn<'_> {
         let plan = known.and_then(|known| known.plan.as_ref());
         let driver = self.execution.runs.driver();
         let is_plain = plan.is_some_and(|plan| !plan.has_rules());
+        let wait = if let Timer::Due(_, at, _) = timer { Some(at) } else { None };
         let armed = match is_plain {
             // Its deadline must not queue behind the timers of waits, which may be slowed down.
             true => {
                 driver.arm_pause(at_ms.saturating_sub(self.execution.runs.now_ms()), gid, timer)
             }
-            false if plan.is_none_or(|plan| may_hold_locks(plan, timer)) => {
+            false if plan.is_none_or(|plan| may_hold_locks(plan, wait)) => {
                 driver.arm_at(at_ms, gid, timer)
             }
             false => driver.arm_after_reads(at_ms, gid, timer),
@@ -141,15 +137,6 @@ impl Turn<'_> {
             Some((_, planned)) => planned.persistence.cap_ms,
         }
     }
-}
-
-/// Whether a branch may be prepared when a timer fires. It would keep its locks for as long as that
-/// timer is held.
-fn may_hold_locks(plan: &Plan, timer: Timer) -> bool {
-    plan.branches.iter().filter(|it| it.kind == Kind::Prepare).any(|it| match timer {
-        Timer::Due(_, at, _) => it.work.is_session() || !it.after.contains(&at),
-        _ => true,
-    })
 }
 
 fn run_of(timer: Timer) -> RunId {

@@ -70,7 +70,9 @@ impl Outbox {
         let mut table = OutboxTable::open(&self.settings, self.limits).await?;
         let mut next_table = JoinSet::new();
         let mut floor = ReadFloor::default();
-        let (mut has_moved, mut has_left_signal, mut is_survey_due) = (false, false, true);
+        let mut has_moved = false;
+        let mut has_left_signal = false;
+        let mut is_survey_due = true;
         let mut was_full = false;
         let mut last_row_at = reader.began;
         let mut survey_at = Instant::now();

@@ -229,7 +229,8 @@ impl TableReader<'_> {
         let gid = row.about();
         let follows_cancellation =
             matches!(row.kind, RowKind::Start { .. }) && cancelled.contains(gid);
-        let (sagas, mut row) = (&self.outbox.sagas, row.clone());
+        let sagas = &self.outbox.sagas;
+        let mut row = row.clone();
         if follows_cancellation && Box::pin(sagas.has_gid(gid)).await? {
             return Ok(row.kept(KeptBecause::GidIsCancelled(gid.into())));
         }

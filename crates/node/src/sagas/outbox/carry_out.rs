@@ -174,7 +174,8 @@ impl Definitions {
     ) -> Result<RowResult, Problem> {
         let data = row.data.map(without_escapes).unwrap_or_default();
         let signal = wire::SendSignal { name: row.name, data };
-        let (scope, sent) = (origin.scope(), (&signal, origin.written_at_ms));
+        let sent = (&signal, origin.written_at_ms);
+        let scope = origin.scope();
         let api = self.transactions.api_within(&scope);
         let cause = match api.signal_sent_at(&row.gid, sent, &sender(origin)).await {
             Ok(receipt) if receipt.differs => "an earlier one with other data counts".into(),
