@@ -400,6 +400,11 @@ export type Branch = {
    * reservation or delivery are made once for each, and can use `item` and `index`.
    */
   for_each?: string;
+  /**
+   * An expression in CEL over `signal`, `data` and `input` that gives a signal's id, such as
+   * `data.charge`. Signals with the same id are the same. A wait with an `undo` needs it.
+   */
+  id?: string;
   /** An expression in CEL. If it is false when the branch's turn comes, the branch is skipped. */
   if?: string;
   /** The isolation level, for a database. */
@@ -2504,6 +2509,11 @@ export type Receipt = {
   gid: string;
   /** What became of it. */
   status: ReceiptStatus;
+  /**
+   * The gid of the transaction that undoes the signal or shows it to an operator, if the run
+   * will not use it.
+   */
+  unused_as?: string;
 };
 
 /** What became of a signal, a reply or a cancellation. */

@@ -126,6 +126,7 @@ type Branch struct {
 	Expect             any         `json:"expect,omitzero"`
 	Fence              *Fence      `json:"fence,omitzero"`
 	ForEach            string      `json:"for_each,omitzero"`
+	ID                 string      `json:"id,omitzero"`
 	If                 string      `json:"if,omitzero"`
 	Isolation          string      `json:"isolation,omitzero"`
 	Keys               []any       `json:"keys,omitempty"`
@@ -527,10 +528,11 @@ type ReadEvents struct {
 }
 
 type Receipt struct {
-	Branch  string `json:"branch"`
-	Differs bool   `json:"differs,omitzero"`
-	GID     string `json:"gid"`
-	Status  string `json:"status"`
+	Branch   string `json:"branch"`
+	Differs  bool   `json:"differs,omitzero"`
+	GID      string `json:"gid"`
+	Status   string `json:"status"`
+	UnusedAs string `json:"unused_as,omitzero"`
 }
 
 type RecoveryPoint struct {
@@ -1018,6 +1020,7 @@ const (
 	FieldBranchExpect             = "expect"
 	FieldBranchFence              = "fence"
 	FieldBranchForEach            = "for_each"
+	FieldBranchID                 = "id"
 	FieldBranchIf                 = "if"
 	FieldBranchIsolation          = "isolation"
 	FieldBranchKeys               = "keys"

@@ -882,6 +882,7 @@ class _Receipt(TypedDict):
 
 class Receipt(_Receipt, total=False):
     differs: bool
+    unused_as: str
 
 
 class _SendReply(TypedDict):
@@ -1325,6 +1326,7 @@ class Branch(_Branch, _BranchKeywords, total=False):
     expect: Expect
     fence: Fence
     for_each: str
+    id: str
     isolation: Isolation
     keys: list[ShardOp]
     kind: WrittenKind

@@ -138,6 +138,7 @@ public interface Wire {
     String EXPECT = "expect";
     String FENCE = "fence";
     String FOR_EACH = "for_each";
+    String ID = "id";
     String IF = "if";
     String ISOLATION = "isolation";
     String KEYS = "keys";
@@ -599,6 +600,7 @@ public interface Wire {
     String DIFFERS = "differs";
     String GID = "gid";
     String STATUS = "status";
+    String UNUSED_AS = "unused_as";
   }
 
   interface RecoveryPoint {
