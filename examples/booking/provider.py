@@ -17,6 +17,7 @@ class Provider(ThreadingHTTPServer):
         self.lock = threading.Lock()
         self.charges: dict[str, dict[str, Any]] = {}
         self.refunded_keys: set[str] = set()
+        self.transfers: dict[str, dict[str, Any]] = {}
 
     def charge(self, key: str, card: str, amount: int) -> Response:
         with self.lock:
@@ -33,10 +34,23 @@ class Provider(ThreadingHTTPServer):
             self.refunded_keys.add(key)
         return 200, {}
 
+    def transfer(self, amount: int) -> Response:
+        with self.lock:
+            id = f"tr_{len(self.transfers) + 1}"
+            self.transfers[id] = {"id": id, "card": "transfer", "amount": amount, "refunded": False}
+        return 201, {"id": id}
+
+    def refund_transfer(self, id: str) -> Response:
+        with self.lock:
+            if id in self.transfers:
+                self.transfers[id]["refunded"] = True
+        return 200, {}
+
     def books(self) -> list[dict[str, Any]]:
         with self.lock:
             charges = self.charges.items()
-            return [{**charge, "refunded": key in self.refunded_keys} for key, charge in charges]
+            books = [{**charge, "refunded": key in self.refunded_keys} for key, charge in charges]
+            return books + [dict(transfer) for transfer in self.transfers.values()]
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -57,8 +71,12 @@ class Handler(BaseHTTPRequestHandler):
                 self.respond(self.server.charge(key, card, amount))
             case "/refunds", {"key": str(refunded_key)}:
                 self.respond(self.server.refund(refunded_key))
+            case "/transfers", {"amount": int(amount)}:
+                self.respond(self.server.transfer(amount))
+            case "/refunds", {"charge": str(id)}:
+                self.respond(self.server.refund_transfer(id))
             case _:
-                self.respond((400, {"error": "no valid charge or refund: see README.md"}))
+                self.respond((400, {"error": "no valid charge, transfer or refund: see README.md"}))
 
     def read_body(self) -> bytes:
         if self.headers.get("Transfer-Encoding") != "chunked":

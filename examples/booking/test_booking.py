@@ -40,6 +40,7 @@ class HoldingProvider(Provider):
     def __init__(self):
         super().__init__(0)
         self.responds, self.holds = threading.Event(), threading.Event()
+        self.refund_requests = []
 
     def charge(self, key, card, amount):
         response = super().charge(key, card, amount)
@@ -47,6 +48,10 @@ class HoldingProvider(Provider):
             self.holds.set()
             self.responds.wait(PATIENCE_SECONDS)
         return response
+
+    def refund_transfer(self, id):
+        self.refund_requests.append(id)
+        return super().refund_transfer(id)
 
 
 @dataclass
@@ -111,6 +116,22 @@ class Stage:
 
     def cancel(self, id):
         return self.http.post(f"{self.printed['application']}/bookings/{id}/cancel")
+
+    def transfer(self, amount):
+        """A customer pays by bank transfer. Returns the provider's id of the payment."""
+        response = self.http.post(self.printed["provider"] + "/transfers", json={"amount": amount})
+        assert response.status_code == 201
+        return response.json()["id"]
+
+    def webhook(self, id, body):
+        return self.http.post(f"{self.printed['application']}/bookings/{id}/payments", json=body)
+
+    def report_payment(self, request, charge):
+        response = self.webhook(request.id, {"charge": charge})
+        assert (response.status_code, response.json()) == (202, {"id": request.id})
+
+    def await_payment(self, request):
+        until(lambda: [wait["branch"] for wait in self.run(request).get("waiting", [])] == ["paid"])
 
     def status(self, request):
         return self.get("application", f"/bookings/{request.id}").json()["status"]
@@ -280,7 +301,14 @@ def test_bad_requests_book_nothing(stage):
 
     stage.book(request)
     assert stage.outcome(request) == "confirmed"
+
+    payment = {"charge": "tr_0"}
+    assert stage.webhook(uuid.uuid4(), payment).status_code == 404
+    assert stage.webhook("no-uuid", payment).status_code in (400, 404, 422)
+    for body in [[], {}, *({"charge": bad} for bad in (None, "", "x" * 65, "a\0b", {}))]:
+        assert stage.webhook(request.id, body).status_code in (400, 422), body
     check_books(stage)
+    assert "tr_0" not in stage.provider.refund_requests
 
 
 def test_one_of_the_customers_who_race_for_a_seat_pays(stage):
@@ -316,16 +344,32 @@ def test_a_customer_cancels_while_the_seat_is_taken(stage):
     assert stage.charges("withdrawn") == []
 
 
-def test_a_run_that_begins_before_its_cancellation_arrives_charges_nothing(stage):
-    holder, cancelled = Request("B9"), Request("B9", "overtaken")
-    with stage.blocked_at("tickets", lambda: stage.book(holder)):
-        stage.book(cancelled)
-        # The booking's row as a cancellation leaves it, without the request to the node.
-        stage.db.execute("UPDATE bookings SET status = 'cancelling' WHERE id = %s", [cancelled.id])
-        stage.command("tx", "abort", f"booking-{holder.id}", "--reason", "he has called")
-    assert stage.outcome(cancelled) == "cancelled"
-    assert stage.charges("overtaken") == []
+def test_a_payment_while_the_node_is_down_confirms_its_booking(stage):
+    request = Request("B9", "transfer")
+    stage.book(request)
+    stage.await_payment(request)
+    charge = stage.transfer(25)
+    with stage.without_node():
+        stage.report_payment(request, charge)
+    assert stage.outcome(request) == "confirmed"
+    stage.report_payment(request, charge)
     check_books(stage)
+    assert charge not in stage.provider.refund_requests
+
+
+def test_a_payment_for_a_cancelled_booking_is_refunded_once(stage):
+    request = Request("B10", "transfer")
+    stage.book(request)
+    stage.await_payment(request)
+    assert stage.cancel(request.id).status_code == 202
+    assert stage.outcome(request) == "cancelled"
+
+    charge = stage.transfer(25)
+    stage.report_payment(request, charge)
+    until(lambda: charge in stage.provider.refund_requests)
+    stage.report_payment(request, charge)
+    check_books(stage)
+    assert stage.provider.refund_requests.count(charge) == 1
 
 
 def test_a_confirmed_booking_cannot_be_cancelled(stage):
