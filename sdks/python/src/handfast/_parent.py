@@ -6,18 +6,29 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from dataclasses import dataclass
 
-_gid: ContextVar[str | None] = ContextVar("handfast_parent", default=None)
+
+@dataclass
+class _Parent:
+    gid: str | None
+
+
+_current: ContextVar[_Parent | None] = ContextVar("handfast_parent", default=None)
 
 
 @contextmanager
 def as_parent(gid: str | None) -> Iterator[None]:
-    token = _gid.set(gid)
+    parent = _Parent(gid)
+    token = _current.set(parent)
     try:
         yield
     finally:
-        _gid.reset(token)
+        # A pool's thread that began in the step keeps a copy of the context for all its later work.
+        parent.gid = None
+        _current.reset(token)
 
 
 def current_parent() -> str | None:
-    return _gid.get()
+    parent = _current.get()
+    return parent.gid if parent else None

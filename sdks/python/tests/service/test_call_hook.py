@@ -1,12 +1,15 @@
 """The caller's trace, and the hook around each call."""
 
 import contextlib
+import contextvars
 
 import flask
 import pytest
 from beds import Sqlite, install
 
 from handfast import Call, Refused, Saga
+from handfast._parent import current_parent
+from handfast._serving.call_hook import around
 from handfast.flask import Steps
 
 TRACE = "0af7651916cd43dd8448eb211c80319c"
@@ -68,3 +71,12 @@ def test_a_plain_handler(connect):
     assert app.test_client().post("/pay", headers=headers).json == [PARENT, "a=1"]
     assert [(one.saga, one.step, one.tracestate) for one in seen] == [(None, "b", "a=1")]
     assert "trace" not in Call.from_headers(headers).dumps()
+
+
+def test_a_thread_that_outlives_its_step_has_no_parent():
+    call = Call("order-1", "b", "do", 1)
+    with around(None, call):
+        # As the thread of a pool gets it, where threads inherit their context.
+        inherited = contextvars.copy_context()
+        assert inherited.run(current_parent) == "order-1"
+    assert inherited.run(current_parent) is None
