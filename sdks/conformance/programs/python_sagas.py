@@ -116,7 +116,8 @@ def function(command: Json, place: Json, branch: Json) -> Any:
 
     names = ["input", "gid", "key", *needs]
     names += ["db"] * (branch["function"] != "external")
-    names += ["item", "index"] * ("for_each" in branch) + ["output"] * (place["call"] == "undo")
+    names += ["item", "index"] * ("for_each" in branch)
+    names += ["output"] * (place["call"] == "undo" and branch["function"] != "wait")
     names += ["reason"] * (branch["function"] == "after_abort")
     result = awaited if IS_ASYNC else lambda **given: callback(work)(given)
     parameters = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY) for name in names]
@@ -146,7 +147,11 @@ def declare(command: Json, declared: Json) -> handfast.Saga:
             if branch.get("undo"):
                 step.undo(function(command, place | {"call": "undo"}, branch))
         elif options.pop("kind", None) == "wait":
-            saga.wait(**options)
+            has_undo = options.pop("undo", False)
+            wait = saga.wait(**options)
+            if has_undo:
+                place = {"version": saga.version, "step": wait.name, "call": "undo"}
+                wait.undo(function(command, place, {"function": "wait", "needs": [wait.name]}))
         else:
             saga.add(map_strings(branch, as_template))
     return saga

@@ -1,4 +1,4 @@
-"""Keeps what the JSON of a pydantic model loses: secrets, bytes, NaN and second aliases."""
+"""Keeps what the JSON of a pydantic model loses: bytes, NaN and second aliases."""
 
 from __future__ import annotations
 
@@ -6,14 +6,13 @@ import base64
 import copy
 import dataclasses
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from decimal import Decimal
 from typing import Any
 
 # Comes before the Base64 of bytes that are no UTF-8.
 _BYTES = "handfast-bytes:"
-MASK = "**********"
 _LOCAL_TIME = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(\.\d{6})?")
 # The node needs a zone. RFC 3339 has -00:00 for an unknown one, and the zeros tell it from UTC
 # that another program has written so.
@@ -25,6 +24,15 @@ def is_model(kind: Any) -> bool:
     return hasattr(kind, "model_json_schema")
 
 
+def is_secret(kind: Any) -> bool:
+    return hasattr(kind, "get_secret_value")
+
+
+def is_excluded(kind: Any, name: Any) -> bool:
+    """Whether a model leaves this field out of its JSON."""
+    return is_model(kind) and kind.model_fields[name].exclude is True
+
+
 def attributes(value: Any) -> dict[str, Any] | None:
     """The fields of a model or dataclass."""
     if is_model(type(value)):
@@ -34,29 +42,30 @@ def attributes(value: Any) -> dict[str, Any] | None:
     return None
 
 
-def restored(value: Any, tree: Any, write: Callable[[Any], Any]) -> Any:
+def restored(value: Any, tree: Any) -> Any:
     """Corrects `tree`, the JSON of `value`, so that the model reads the same value from it."""
-    if hasattr(value, "get_secret_value"):
-        return write(value.get_secret_value()) if tree in (MASK, "") else tree
+    if is_secret(type(value)):
+        # A later function could take pydantic's asterisks for the secret.
+        return None
     if isinstance(value, float) and (tree is None or isinstance(tree, Decimal)):
         # pydantic writes null for NaN, and a `Decimal` may be sent as text.
         return value
     if getattr(value, "__pydantic_root_model__", False):
-        return restored(value.root, tree, write)
+        return restored(value.root, tree)
     if isinstance(tree, list) and isinstance(value, (list, tuple)) and len(tree) == len(value):
-        return [restored(*pair, write) for pair in zip(value, tree, strict=True)]
+        return [restored(*pair) for pair in zip(value, tree, strict=True)]
     if not isinstance(tree, dict):
         return tree
     if is_model(type(value)):
-        return _restored_model(value, tree, write)
+        return _restored_model(value, tree)
     fields = value if isinstance(value, Mapping) else attributes(value) or {}
     if isinstance(value, Mapping) and len(tree) == len(value) and tree.keys() != value.keys():
         # The keys have become text.
         fields = dict(zip(tree, value.values(), strict=True))
-    return {key: restored(fields.get(key), item, write) for key, item in tree.items()}
+    return {key: restored(fields.get(key), item) for key, item in tree.items()}
 
 
-def _restored_model(model: Any, tree: dict[str, Any], write: Callable[[Any], Any]) -> Any:
+def _restored_model(model: Any, tree: dict[str, Any]) -> Any:
     result = dict(tree)
     for name, field in type(model).model_fields.items():
         written = field.serialization_alias or name
@@ -64,7 +73,7 @@ def _restored_model(model: Any, tree: dict[str, Any], write: Callable[[Any], Any
             continue
         alias = field.validation_alias or name
         names = [one for one in getattr(alias, "choices", [alias]) if isinstance(one, str)]
-        item = result[written] = restored(getattr(model, name), tree[written], write)
+        item = result[written] = restored(getattr(model, name), tree[written])
         if names and written not in names and names[0] not in tree:
             result[names[0]] = item
             # Otherwise it stays, because a template may name it.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import enum
 import functools
+import sys
 import types
 import typing
 import uuid
@@ -40,6 +41,14 @@ _SCALARS: dict[Any, Schema] = {
 
 class Misfit(ValueError):
     """A JSON value is not of the declared type."""
+
+
+class _SchemaWithExtraItems(dict[str, Any]):
+    """`extra_items` is no keyword of the schema, because stored versions must still equal it."""
+
+    def __init__(self, schema: Schema, extra_items: Schema) -> None:
+        super().__init__(schema)
+        self.extra_items = extra_items
 
 
 def parts(hint: Any) -> tuple[Any, tuple[Any, ...]]:
@@ -86,6 +95,21 @@ def fields_of(kind: Any) -> dict[str, tuple[Any, bool]] | None:
     return found
 
 
+@functools.lru_cache(maxsize=1024)
+def extra_items_of(kind: Any) -> Any:
+    """The hint of a TypedDict's other keys, or `None` if it declares none."""
+    if not hasattr(kind, "__required_keys__"):
+        return None
+    own = getattr(kind, "__extra_items__", typing.NoExtraItems)
+    if own is typing.NoExtraItems:
+        # A subclass does not inherit the attribute.
+        bases = (extra_items_of(parts(base)[0]) for base in getattr(kind, "__orig_bases__", ()))
+        return next((hint for hint in bases if hint is not None), None)
+    holder = types.SimpleNamespace(__annotations__={"extra": own})
+    hint = typing.get_type_hints(holder, vars(sys.modules[kind.__module__]))["extra"]
+    return None if hint in (typing.Never, typing.NoReturn) else hint
+
+
 def names_none(hint: Any) -> bool:
     """Whether it is a union with `None`."""
     kind, arguments = parts(hint)
@@ -128,7 +152,10 @@ def schema_of(hint: Any, outer: tuple[Any, ...] = ()) -> Schema:
         if one.init and one.default is not dataclasses.MISSING:
             properties[one.name]["default"] = as_input(plain(one.default), properties[one.name])
     required = sorted(name for name, (_, is_required) in fields.items() if is_required)
-    return {"type": "object", "properties": properties, "required": required}
+    schema = {"type": "object", "properties": properties, "required": required}
+    if (extra := extra_items_of(kind)) is None:
+        return schema
+    return _SchemaWithExtraItems(schema, schema_of(extra, (*outer, kind)))
 
 
 def _without_names(schema: Any, definitions: Schema, outer: tuple[str, ...]) -> Any:
@@ -176,7 +203,7 @@ def write(value: Any, schema: Schema | None = None) -> Any:
     except ValueError, RuntimeError:
         # pydantic writes only bytes that are UTF-8.
         tree = plain(_models.with_bytes_as_text(value))
-    tree = _models.restored(value, tree, write)
+    tree = _models.restored(value, tree)
     return json.loads(json.dumps(as_input(tree, schema) if schema else tree))
 
 
@@ -204,6 +231,8 @@ def alternatives(schemas: abc.Iterable[Schema | None]) -> list[Schema]:
 
 def inner_schema(schema: Schema, key: Any) -> Schema | None:
     named = schema.get("properties") or dict(enumerate(schema.get("prefixItems", ())))
+    if isinstance(schema, _SchemaWithExtraItems) and key not in named:
+        return schema.extra_items
     inner = named.get(key) or schema.get("items") or schema.get("additionalProperties")
     return inner if isinstance(inner, dict) else None
 
@@ -295,6 +324,9 @@ def _object(kind: Any, arguments: tuple[Any, ...], value: dict[str, Any], place:
             given[name] = load(hint, value[name], f"{place}.{name}")
         elif is_required:
             raise Misfit(f"`{place}.{name}` is missing")
+    if (extra := extra_items_of(kind)) is not None:
+        others = (name for name in value if name not in fields)
+        given |= {name: load(extra, value[name], f"{place}.{name}") for name in others}
     made = kind(**given)
     for one in dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ():
         if not one.init and one.name in value and _makes_new_values(one.default_factory):

@@ -14,6 +14,8 @@ from ._link.node_calls import present
 from .template import Template, literal
 
 R = TypeVar("R")
+W = TypeVar("W", default=R)
+"""The result of `wait`."""
 F = TypeVar("F", bound=Callable[..., Any])
 
 _DURATIONS_IN = {
@@ -152,7 +154,7 @@ class Delivers(Generic[R]):
         return self._add_branch(cast(wire.Branch, present(name=name, resource=resource, **fields)))
 
 
-class Adds(Delivers[R]):
+class Adds(Delivers[R], Generic[R, W]):
     """Methods that add a branch.
 
     A call is `"POST /path"`, or a dict with `call`, `body`, `headers` and `responses`. Further
@@ -170,6 +172,9 @@ class Adds(Delivers[R]):
 
     def _add_branch(self, branch: wire.Branch) -> R:
         return self.add(branch)
+
+    def _added_wait(self, added: R) -> W:
+        return cast(W, added)
 
     @_reports_failure
     def step(
@@ -248,20 +253,29 @@ class Adds(Delivers[R]):
         within: Time | None = None,
         delay: Time | None = None,
         until: datetime | str | Template | None = None,
+        id: str | None = None,
+        resource: str | None = None,
+        undo: AnyCall | None = None,
         **fields: Any,
-    ) -> R:
+    ) -> W:
         """Waits for a `delay`, `until` a time, or for a `signal`, whose data is the output.
 
         If the signal does not come `within` that time, or `until` then, the transaction aborts,
         unless `on_timeout="continue"`. The first of several `signals` gives the output
         `{"signal": …, "data": …}`. Signals for which the expression `accept` is false are ignored.
-        A late or second signal from an outbox row waits for an operator, unless `unused="drop"`.
+
+        `id` is an expression such as `data.charge`; signals with the same id are repeats. For each
+        id that the run will not use, the node calls `undo` at `resource`. Without an `undo`, such a
+        signal waits for an operator, unless `unused="drop"`, or its sender got an error.
         """
         if isinstance(signals, str):
             raise TypeError("`signals` is a list of names: for one, use `signal`")
+        if undo is not None:
+            keywords.check_undo_of_wait(name, id, resource)
         fields.update(signals=None if signals is None else list(signals), accept=accept)
+        fields.update(signal=signal, unused=unused, id=id, undo=undo)
         times = {"within": within, "delay": delay, "until": until}
-        return self._add(name, None, kind="wait", signal=signal, unused=unused, **times, **fields)
+        return self._added_wait(self._add(name, resource, kind="wait", **times, **fields))
 
     @_reports_failure
     def keys(

@@ -25,6 +25,7 @@ from ._http import Request, Response, declared_length, of_asgi, of_wsgi
 from ._io import block
 from ._serving.call_hook import CallHook
 from ._serving.database import GuardedWork
+from ._serving.error_text import DescribeError
 from ._steps.handlers import BODY_BYTES_MAX, STEPS_ATTRIBUTE, BaseSteps, Work
 from ._waiting import own_steps
 from .barrier import Settled
@@ -48,6 +49,7 @@ class Steps(BaseSteps):
         secret: Secrets | Verifier | Literal[False] | None,
         body_bytes_max: int = BODY_BYTES_MAX,
         around_call: CallHook | None = None,
+        describe_error: DescribeError | None = None,
     ) -> None:
         """`database` is the alias of the database that the handlers change.
 
@@ -55,9 +57,14 @@ class Steps(BaseSteps):
         service. `None`, as from an unset variable, also checks no signature, and warns.
         A body above `body_bytes_max` is not read, and gets 413.
         `around_call` makes a context manager from each call's `CallInfo`, as in a worker.
+        `describe_error` gives the text that the node gets for an exception, besides its type.
         """
         super().__init__(
-            database, secret=secret, body_bytes_max=body_bytes_max, around_call=around_call
+            database,
+            secret=secret,
+            body_bytes_max=body_bytes_max,
+            around_call=around_call,
+            describe_error=describe_error,
         )
         own_steps.add_route(self)
 

@@ -6,7 +6,6 @@ import functools
 import inspect
 import re
 from collections.abc import Callable, Mapping
-from datetime import timedelta
 from typing import Any, Generic, Optional, ParamSpec, Protocol, TypeVar, cast, overload
 
 from . import _types, json, wire
@@ -16,26 +15,22 @@ from ._fields.templates import DefinitionStrings
 from ._link.node_calls import present
 from ._sagas import losses, values
 from ._sagas.functions import OWN_PARAMETERS, Function, Source
-from ._sagas.options import check_choice, check_concurrency, checked_queue, merged
+from ._sagas.options import Duration as Duration
+from ._sagas.options import check_choice, check_concurrency, checked_queue, merged, with_timeout
+from ._sagas.waits import Wait
 from .branches import Adds, Time, exact_in_definition
-from .errors import BadRequest
 from .template import Template
 
-__all__ = ["Saga", "Step"]
+__all__ = ["Saga", "Step", "Wait"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
-Duration = float | timedelta | str
-"""Seconds, a `timedelta`, or a text with a unit such as `"10m"`."""
-
 # Longer than the node's default, to outlast a deployment. It is part of stored definitions,
 # so another value would make every application fail at start-up.
 _RETRY = {"attempts": 10, "within_ms": 900_000}
 _DEFAULT_PREFIX = "/handfast/sagas"
-_ROUTE_TIMEOUT_SECONDS_MAX = 60
-_WORKER_TIMEOUT_SECONDS_MAX = 86_400
 _FUNCTION_OPTIONS = keywords.OF_BRANCH | {"concurrency", "body", "data"}
 _NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,63}")
 _PREFIX = re.compile(r"(/[A-Za-z0-9_-][A-Za-z0-9._-]*)+")
@@ -96,7 +91,7 @@ class Step(Generic[P, T]):
         if timeout is None and not retry.keys() & {"call", "call_ms"}:
             timeout = self._timeout
         if timeout is not None:
-            self._branch["undo_retry"] = _with_timeout(retry, timeout, self.name, self._in_workers)
+            self._branch["undo_retry"] = with_timeout(retry, timeout, self.name, self._in_workers)
         undo = self._functions["undo"] = Function(work, f"the undo of {self.name}", sources)
         self._functions["do"].has_undo_with_output = undo.takes_output
         body = undo.body(has_items="for_each" in self._branch, is_after_abort=False)
@@ -160,7 +155,7 @@ class _Declares:
         return declare if work is None else declare(work)
 
 
-class Saga(Adds[None]):
+class Saga(Adds[None, Wait]):
     """One version of a saga, whose branches run in the order in which they are declared.
 
     A function takes what it needs by the names of its parameters: `input`, `db`, `key`, `gid`,
@@ -220,10 +215,10 @@ class Saga(Adds[None]):
             raise ValueError("`resource` is for a route, and `workers` for workers: remove one")
         if resource is None and prefix != _DEFAULT_PREFIX:
             raise ValueError("`prefix` is for a route: remove it, or add `resource`")
+        losses.check_type(input)
         schema = None if input is None else _types.schema_of(input)
         if schema is not None and schema.get("type") != "object":
             raise TypeError("`input` is a dataclass, a TypedDict or a pydantic model")
-        losses.check_type(input)
         self.name, self.version, self.prefix = name, version, prefix
         self._in_workers = resource is None
         self.resource = (workers or "workers") if resource is None else resource
@@ -300,6 +295,8 @@ class Saga(Adds[None]):
         """
         definition = self._unchecked_definition()
         for step in self._steps.values():
+            if step._branch["kind"] == "wait":
+                continue
             if cause := step._functions["do"].unclear_null_test(definition["branches"]):
                 raise ValueError(f"in `{self}`, {cause}")
         return definition
@@ -363,7 +360,7 @@ class Saga(Adds[None]):
         )
         step._isolation = isolation
         if timeout is not None:
-            options["retry"] = _with_timeout(options.get("retry") or {}, timeout, name, in_workers)
+            options["retry"] = with_timeout(options.get("retry") or {}, timeout, name, in_workers)
             step._timeout = timeout
         if in_workers and options.get("concurrency") is not None:
             step._concurrency = options.pop("concurrency")
@@ -390,6 +387,25 @@ class Saga(Adds[None]):
             original._copies.append(step)
         return step
 
+    def _added_wait(self, added: None) -> Wait:
+        return Wait(self, self._branches[-1])
+
+    def _serve_undo_of_wait(
+        self,
+        branch: dict[str, Any],
+        work: Callable[..., Any],
+        sources: dict[str, Source],
+        database: Any,
+        isolation: wire.Isolation | None,
+    ) -> dict[str, Any]:
+        """Returns its call. The node makes that as a delivery, so the function is a `do`."""
+        name = branch["name"]
+        step = Step(work, name, sources, is_external=False, database=database)
+        step._saga, step._branch, step._isolation, self._steps[name] = self, branch, isolation, step
+        step._functions["do"].is_delivery = True
+        body = step._functions["do"].body(has_items=False, is_after_abort=False)
+        return {"call": f"{self._call_of(self.name, self.version)}/{name}", "body": body}
+
     def _pauses(self, name: str) -> bool:
         defaults = self._fields.get("defaults", {})
         own = defaults.get("steps", {}).get(name, {})
@@ -415,17 +431,22 @@ class Saga(Adds[None]):
         given |= {f"{name}_ms" for name in given & {*durations.OF_RETRY}}
         return {name: value for name, value in _RETRY.items() if name not in given} | own
 
+    def _common_sources(self) -> dict[str, Source]:
+        sources = {name: Source() for name in ("db", "key", "gid", "call")}
+        return {"input": Source(self._input), **sources, "uuid_key": Source(is_uuid_key=True)}
+
     def _sources(self, has_items: bool, is_after_abort: bool, has_if: bool) -> dict[str, Source]:
         """What the next function can take."""
-        names = ["db", "key", "gid", "call", *["item", "index"] * has_items]
-        sources = {"input": Source(self._input)} | {name: Source() for name in names}
-        sources["uuid_key"] = Source(is_uuid_key=True)
+        sources = self._common_sources()
+        if has_items:
+            sources |= {"item": Source(), "index": Source()}
         if is_after_abort:
             sources["reason"] = Source()
         for branch in self._branches:
             if branch.get("kind") == "deliver":
                 continue
-            step = self._steps.get(branch["name"])
+            # A wait's output is its signal's data, and not the result of its undo.
+            step = None if branch.get("kind") == "wait" else self._steps.get(branch["name"])
             hint: Any = step._output_hint() if step else Any
             null_if = "the run aborts before it" if is_after_abort else _null_if(branch)
             is_list = "for_each" in branch
@@ -455,7 +476,7 @@ class Saga(Adds[None]):
         try:
             return values.write_input(self._input, value, self._library_schema)
         except _types.Misfit as misfit:
-            raise _bad_input(misfit) from misfit
+            raise values.bad_input(misfit) from misfit
 
     def _checked_input(self, value: Any) -> Any:
         """Judges plain JSON too, for a start whose caller gets no response from the node."""
@@ -465,30 +486,8 @@ class Saga(Adds[None]):
         try:
             _types.load(self._input, {} if input.sent is None else input.sent, "input")
         except _types.Misfit as misfit:
-            raise _bad_input(misfit) from misfit
+            raise values.bad_input(misfit) from misfit
         return input.sent
-
-
-def _bad_input(misfit: _types.Misfit) -> BadRequest:
-    title = "The input does not fit the saga's type"
-    problem = {"status": 400, "code": "bad_input", "title": title, "detail": str(misfit)}
-    return BadRequest(cast(wire.Problem, problem), 400)
-
-
-def _with_timeout(
-    retry: dict[str, Any], timeout: Duration, name: str, in_workers: bool
-) -> dict[str, Any]:
-    seconds, place = durations.to_seconds(timeout, "timeout"), f"`timeout` of `{name}`"
-    if retry.keys() & {"call", "call_ms"}:
-        raise ValueError(f"{place} means the same as the `call` of its retries: remove one")
-    if not 0.001 <= seconds <= _WORKER_TIMEOUT_SECONDS_MAX:
-        raise ValueError(f"{place} is 1 ms to 1 day: for a longer job, `wait` for a signal")
-    if not in_workers and seconds > _ROUTE_TIMEOUT_SECONDS_MAX:
-        raise ValueError(
-            f"{place} is longer than the {_ROUTE_TIMEOUT_SECONDS_MAX} s that a request to a route "
-            "may take: declare a new version without `resource`, and run it in a worker"
-        )
-    return {**retry, "call_ms": round(seconds * 1000)}
 
 
 def _null_if(branch: dict[str, Any]) -> str | None:

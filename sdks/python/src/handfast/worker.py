@@ -13,6 +13,7 @@ from ._io import block
 from ._link.node_calls import Link
 from ._sagas.options import check_concurrency
 from ._serving.call_hook import CallHook
+from ._serving.error_text import DescribeError
 from ._workers import decided_runs, health
 from ._workers.dispatcher import Dispatcher
 from ._workers.functions import Functions
@@ -41,6 +42,8 @@ class Options(TypedDict, total=False):
     """The `HOST:PORT` at which it serves `GET /livez` and `GET /readyz`."""
     around_call: CallHook | None
     """Makes a context manager from each call's `CallInfo`, for tracing and error reporting."""
+    describe_error: DescribeError | None
+    """Gives the text that the node gets for an exception, in place of the exception's own."""
     remove_barrier_rows_after: Duration | None
     """How long after a run's end the barrier keeps its steps' rows and outputs. For ever if `None`.
 
@@ -61,12 +64,13 @@ class _Base:
         context: Callable[[], Any] | None = None,
         health_address: str | None = None,
         around_call: CallHook | None = None,
+        describe_error: DescribeError | None = None,
         remove_barrier_rows_after: Duration | None = None,
         **unknown: object,
     ) -> None:
         if unknown:
             raise keywords.unknown(min(unknown), Options.__annotations__, "a worker")
-        self._functions = Functions(sagas, database, context, around_call)
+        self._functions = Functions(sagas, database, context, around_call, describe_error)
         if concurrency is None:
             concurrency = _THREADS if self._functions.has_blocking else _TASKS
         check_concurrency(concurrency, "`concurrency`")

@@ -50,6 +50,16 @@ def check_attempts(options: Mapping[str, Any]) -> None:
             raise unknown(name, ["attempts"], "`retry`")
 
 
+def check_undo_of_wait(name: str, id: str | None, resource: str | None) -> None:
+    if id is None:
+        raise ValueError(
+            f"the wait `{name}` has an undo, so it must tell a repeated signal from a second one: "
+            'give it an `id`, such as `id="data.charge"`'
+        )
+    if resource is None:
+        raise ValueError(f"the wait `{name}` has an undo: name its receiver in `resource`")
+
+
 def unknown(name: str, known: Collection[str], place: str, value: object = None) -> TypeError:
     shown = value if type(value) is int and name in _MEAN_ATTEMPTS else "..."
     choices = sorted({*known} - {name, "if", "try"})

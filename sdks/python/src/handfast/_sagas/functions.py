@@ -120,8 +120,8 @@ class Function:
         names = getattr(inspect.unwrap(self.work), "__globals__", {})
         try:
             hint = typing.get_type_hints(holder, names)[name]
-            _types.schema_of(hint)
             losses.check_type(hint)
+            _types.schema_of(hint)
         except (NameError, TypeError) as error:
             raise TypeError(f"the type of `{name}` in `{self.name}`: {error}") from error
         return hint

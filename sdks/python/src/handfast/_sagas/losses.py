@@ -9,8 +9,9 @@ from collections import abc
 from datetime import datetime, time
 from typing import Any
 
-from .._models import attributes, is_model
-from .._types import Misfit, fields_of, is_enum, parts
+from .._models import attributes, is_excluded, is_model, is_secret
+from .._types import Misfit, extra_items_of, fields_of, is_enum, parts
+from . import secret_values
 
 _SEQUENCES = (list, tuple)
 _SETS = (set, frozenset)
@@ -35,11 +36,18 @@ def _field_hints(kind: Any) -> dict[str, Any] | None:
     return None if fields is None else {name: hint for name, (hint, _) in fields.items()}
 
 
-def check_type(hint: Any, outer: tuple[Any, ...] = ()) -> None:
-    """Raises `TypeError` if JSON cannot tell a union's members apart, or hold a map's keys."""
+def check_type(hint: Any) -> None:
+    """Raises `TypeError` for a secret, look-alikes in a union, or keys that JSON cannot hold."""
+    _check_type(hint, (), "", is_sent=True)
+
+
+def _check_type(hint: Any, outer: tuple[Any, ...], path: str, *, is_sent: bool) -> None:
     kind, arguments = parts(hint)
     if kind is typing.Literal or (kind, arguments) in outer:
         return
+    if is_sent and is_secret(kind):
+        subject = f"`{path}`" if path else "the value"
+        raise TypeError(f"{subject} is a {kind.__name__}, but {secret_values.CAUSE_AND_CURE}")
     if kind is typing.Union:
         for one, other in itertools.combinations([parts(one)[0] for one in arguments], 2):
             if one is not other and _look_alike(one, other):
@@ -51,9 +59,16 @@ def check_type(hint: Any, outer: tuple[Any, ...] = ()) -> None:
         key = parts(arguments[0])[0]
         if key in (tuple, frozenset) or dataclasses.is_dataclass(key):
             raise TypeError(f"the keys of {hint!r} cannot be keys in JSON: use a list of pairs")
-    fields = _field_hints(kind)
-    for inner in arguments if fields is None else fields.values():
-        check_type(inner, (*outer, (kind, arguments)))
+    outer = (*outer, (kind, arguments))
+    if (fields := _field_hints(kind)) is None:
+        for inner in arguments:
+            _check_type(inner, outer, path, is_sent=is_sent)
+        return
+    if (extra := extra_items_of(kind)) is not None:
+        fields["*"] = extra
+    for name, inner in fields.items():
+        is_field_sent = is_sent and not is_excluded(kind, name)
+        _check_type(inner, outer, f"{path or kind.__name__}.{name}", is_sent=is_field_sent)
 
 
 def _look_alike(one: Any, other: Any) -> bool:
@@ -117,7 +132,11 @@ def is_of(hint: Any, value: Any) -> bool:
     if kind is typing.Literal:
         return any(type(one) is type(value) and one == value for one in arguments)
     if hasattr(kind, "__required_keys__"):
-        return isinstance(value, dict) and value.keys() == (_field_hints(kind) or {}).keys()
+        if not isinstance(value, dict):
+            return False
+        declared = (_field_hints(kind) or {}).keys()
+        has_extra_items = extra_items_of(kind) is not None
+        return value.keys() >= declared if has_extra_items else value.keys() == declared
     try:
         return kind is not Any and isinstance(value, kind)
     except TypeError:
@@ -163,6 +182,8 @@ def _check_fields(kind: Any, hints: dict[str, Any], sent: Any, got: Any, place: 
     is_instance = kind in type(sent).__mro__
     if is_instance and _class_of(sent) is not _class_of(got):
         raise _other_class(sent, got, place)
+    if (extra := extra_items_of(kind)) is not None:
+        hints = dict.fromkeys(sent_fields, extra) | hints
     for name, hint in hints.items():
         if name not in sent_fields or name not in got_fields:
             continue

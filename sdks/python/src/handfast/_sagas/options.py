@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import timedelta
 from typing import Any, get_args
 
 from .. import wire
-from .._fields import keywords
+from .._fields import durations, keywords
 from ..template import Template
 
+Duration = float | timedelta | str
+"""Seconds, a `timedelta`, or a text with a unit such as `"10m"`."""
+
 CONCURRENCY_MAX = 4096
+_ROUTE_TIMEOUT_SECONDS_MAX = 60
+_WORKER_TIMEOUT_SECONDS_MAX = 86_400
 _QUEUE_CONCURRENCY_MAX = 10_000
 
 
@@ -45,3 +51,19 @@ def merged(first: Mapping[str, Any], second: Mapping[str, Any]) -> dict[str, Any
     for name, value in second.items():
         result[name] = merged(first.get(name, {}), value) if isinstance(value, Mapping) else value
     return result
+
+
+def with_timeout(
+    retry: dict[str, Any], timeout: Duration, name: str, in_workers: bool
+) -> dict[str, Any]:
+    seconds, place = durations.to_seconds(timeout, "timeout"), f"`timeout` of `{name}`"
+    if retry.keys() & {"call", "call_ms"}:
+        raise ValueError(f"{place} means the same as the `call` of its retries: remove one")
+    if not 0.001 <= seconds <= _WORKER_TIMEOUT_SECONDS_MAX:
+        raise ValueError(f"{place} is 1 ms to 1 day: for a longer job, `wait` for a signal")
+    if not in_workers and seconds > _ROUTE_TIMEOUT_SECONDS_MAX:
+        raise ValueError(
+            f"{place} is longer than the {_ROUTE_TIMEOUT_SECONDS_MAX} s that a request to a route "
+            "may take: declare a new version without `resource`, and run it in a worker"
+        )
+    return {**retry, "call_ms": round(seconds * 1000)}

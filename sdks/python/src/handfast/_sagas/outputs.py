@@ -12,7 +12,7 @@ from .. import _models, _types, json
 from .._frozen import nothing, results
 from .._local.watch import Misuse
 from ..barrier import LATER
-from . import losses, lossless, values
+from . import losses, lossless, secret_values, values
 
 _NOT_WRITABLE = (TypeError, ValueError, RuntimeError)
 
@@ -41,7 +41,8 @@ def write(hint: Any, value: Any, readers: abc.Sequence[values.Reader], place: st
 def _write_checked(
     hint: Any, value: Any, readers: abc.Sequence[values.Reader], place: str
 ) -> Output:
-    left_out: list[str] = []
+    secrets = [*secret_values.paths_in(value, place)]
+    left_out = [*secrets]
     try:
         tree, body = _strict_json(value, place)
     except _NOT_WRITABLE:
@@ -59,6 +60,8 @@ def _write_checked(
         body = json.dumps(nothing.MARK).encode()
     names = ", ".join(f"`{name}`" for name in left_out[:10])
     loss = f"JSON cannot hold {names}, so None takes its place: return plain data, such as an id"
+    if secrets:
+        loss = f"None takes the place of {names}, because {secret_values.CAUSE_AND_CURE}"
     return Output(body, loss, has_json=tree is not None, is_complete=False)
 
 

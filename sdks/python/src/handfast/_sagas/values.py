@@ -6,11 +6,12 @@ import sys
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from decimal import Decimal
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
-from .. import _models, _types, json
+from .. import _models, _types, wire
 from .._types import Misfit, Schema
-from . import defaults, losses, lossless
+from ..errors import BadRequest
+from . import defaults, losses, lossless, secret_values
 
 # The node's strict formats refuse a time without a zone, and a duration with a fraction or sign.
 _NARROW_FORMATS = ("time", "duration")
@@ -51,9 +52,6 @@ def node_schema(schema: Any) -> Any:
     for word, value in schema.items():
         if word == "properties":
             result[word] = {name: node_schema(one) for name, one in value.items()}
-        elif word == "default" and _models.MASK in json.dumps(value):
-            # The node would put the asterisks in the place of a secret.
-            continue
         elif word == "default" and schema.get("uniqueItems") and isinstance(value, list):
             is_texts = all(isinstance(one, str) for one in value)
             result[word] = sorted(value) if is_texts else value
@@ -68,6 +66,8 @@ def write_input(hint: Any, value: Any, schema: Schema | None) -> Input:
     """Makes the defaults once for the whole run. Raises `Misfit` if a value would be lost."""
     if (whole := lossless.write(hint, value)) is not None:
         return Input(whole, whole, is_lossless=True)
+    if path := next(secret_values.paths_in(value, "input"), None):
+        raise losses.Loss(f"`{path}` is a secret, but {secret_values.CAUSE_AND_CURE}")
     given = _write(value, "input", schema)
     try:
         loaded = _types.load(hint, given, "input")
@@ -139,3 +139,9 @@ def items(value: Any) -> Iterator[tuple[Any, Any]]:
     if isinstance(value, Mapping):
         return iter(value.items())
     return enumerate(value if isinstance(value, (list, tuple)) else ())
+
+
+def bad_input(misfit: Misfit) -> BadRequest:
+    title = "The input does not fit the saga's type"
+    problem = {"status": 400, "code": "bad_input", "title": title, "detail": str(misfit)}
+    return BadRequest(cast(wire.Problem, problem), 400)

@@ -245,6 +245,6 @@ async def _open_runs(link: Link, name: str, version: int, own: Sequence[Saga]) -
 
 
 def _route(branch: wire.Branch) -> tuple[str, str]:
-    do = branch.get("do", "")
+    do = branch.get("undo", "") if branch.get("kind") == "wait" else branch.get("do", "")
     call = do if isinstance(do, str) else do.get("call", "")
     return branch.get("resource", ""), call.rpartition("/")[0]

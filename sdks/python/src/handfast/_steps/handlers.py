@@ -29,6 +29,7 @@ from .._sagas.functions import Function
 from .._serving import abandoned_threads, deployment
 from .._serving.call_hook import CallHook, around
 from .._serving.database import GuardedWork, run_behind_barrier, run_outside_barrier
+from .._serving.error_text import DescribeError
 from .._warnings import warn
 from ..errors import OpenRuns, RetryLater, TooLate
 from ..saga import Saga, Step
@@ -78,6 +79,7 @@ class BaseSteps:
         secret: Secrets | Verifier | Literal[False] | None,
         body_bytes_max: int = BODY_BYTES_MAX,
         around_call: CallHook | None = None,
+        describe_error: DescribeError | None = None,
     ) -> None:
         """`database` is an engine, session maker or scoped session of SQLAlchemy, the alias of a
         Django database, a pool of psycopg, or a function that opens a connection.
@@ -86,9 +88,10 @@ class BaseSteps:
         service. `None`, as from an unset variable, also checks no signature, and warns.
         A body above `body_bytes_max` is not read, and gets 413.
         `around_call` makes a context manager from each call's `CallInfo`, as in a worker.
+        `describe_error` gives the text that the node gets for an exception, besides its type.
         """
         self._database, self._body_bytes_max = database, body_bytes_max
-        self._around_call = around_call
+        self._around_call, self._describe_error = around_call, describe_error
         self._verifier = _verifier_of(secret)
         self._sagas: dict[str, Saga] = {}
         self._deferred_registration: Deferred | None = None
@@ -105,7 +108,7 @@ class BaseSteps:
         except RetryLater as later:
             return responses.retry_later(call, request.path, later)
         except Exception as error:
-            return responses.failed(call, request.path, error)
+            return responses.failed(call, request.path, error, self._describe_error)
 
     async def respond_async(self, request: Request, work: Work | None) -> Response:
         """As `respond`, for asyncio."""
@@ -117,7 +120,7 @@ class BaseSteps:
         except RetryLater as later:
             return responses.retry_later(call, request.path, later)
         except Exception as error:
-            return responses.failed(call, request.path, error)
+            return responses.failed(call, request.path, error, self._describe_error)
 
     def finish(self, hf: Handfast, call: Call, work: Work) -> barrier.Settled:
         """Runs `work(call, db)` for a call whose handler returned `LATER`, commits, and replies.
@@ -237,7 +240,8 @@ class BaseSteps:
         except RetryLater as later:
             return responses.retry_later(call, path, later)
         except Exception as error:
-            return responses.failed(call, path, error, step._functions[call.kind].reported_name)
+            name = step._functions[call.kind].reported_name
+            return responses.failed(call, path, error, self._describe_error, name)
 
     async def _run_external(self, call: Call, source: Any, step: Step[..., Any]) -> barrier.Settled:
         async def run(kind: Kind, output: bytes | None) -> bytes:

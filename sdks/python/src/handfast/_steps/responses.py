@@ -8,11 +8,13 @@ from urllib.parse import quote
 from .._call import Call
 from .._http import Response, problem
 from .._local.watch import Misuse
+from .._serving.error_text import DescribeError, described
 from ..barrier import BarrierError, Settled
 from ..errors import RetryLater
 
 _log = logging.getLogger("handfast")
 
+_DESCRIPTION_LENGTH_MAX = 700
 _ANSWERS = {200: "done", 202: "done", 409: "refused", 412: "failed"}
 _PROBLEMS = {
     "late": ("late_call", "The call is too late.", "it came after its undo or cancel"),
@@ -43,13 +45,22 @@ def rejected(status: int, code: str, title: str, detail: str, cure: str) -> Resp
     return _marked(problem(status, code, title, detail, cure), "rejected")
 
 
-def failed(call: Call, path: str, error: Exception, function: str | None = None) -> Response:
+def failed(
+    call: Call,
+    path: str,
+    error: Exception,
+    describe: DescribeError | None,
+    function: str | None = None,
+) -> Response:
     """Logs the error. A web framework's response to it could pass for a refusal or a success."""
     text = "the %s of %s has failed (gid %s, branch %s, attempt %d)"
     _log.error(text, call.kind, path, call.gid, call.branch, call.attempt, exc_info=error)
     # The node stores this body, and the text of the application's error may hold secrets.
-    is_own = isinstance(error, Misuse | BarrierError)
-    detail = str(error) if is_own else f"the {call.kind} has raised {type(error).__name__}"
+    detail = f"the {call.kind} has raised {type(error).__name__}"
+    if describe is None and isinstance(error, Misuse | BarrierError):
+        detail = str(error)
+    elif describe and (description := described(describe, error)):
+        detail += f": {description[:_DESCRIPTION_LENGTH_MAX]}"
     cure = "See the application's log. Handfast calls again."
     response = problem(
         500, "handler_failed", "The function has failed.", detail, cure, retryable=True

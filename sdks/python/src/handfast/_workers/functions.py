@@ -18,6 +18,7 @@ from .._local.guards import install_hooks
 from .._sagas.functions import BadInput, Function
 from .._serving.call_hook import CallHook, around
 from .._serving.database import is_scoped_session, run_behind_barrier, run_outside_barrier
+from .._serving.error_text import DescribeError
 from ..errors import RetryLater
 from ..saga import Saga, Step
 from . import results
@@ -49,12 +50,13 @@ class Functions:
         database: Any,
         context: Callable[[], Any] | None,
         around_call: CallHook | None = None,
+        describe_error: DescribeError | None = None,
     ) -> None:
         _check_sagas(sagas)
         self.sagas = sagas
         self.run_function: _RunFunction = Function.run
         """Tests put their failures in here."""
-        self._around_call = around_call
+        self._around_call, self._describe_error = around_call, describe_error
         self._context = context or contextlib.nullcontext
         self._served = {
             (str(saga), step.name, verb): _Served(step, one, _source(saga, step, one, database))
@@ -131,13 +133,13 @@ class Functions:
             raise
         except RetryLater as later:
             attempt.log(logging.INFO, f"asks to be called later: {later}")
-            return results.retry_later(later)
+            return results.retry_later(later, self._describe_error)
         except BaseException as error:
             if reason := attempt.cancellation.reason:
                 attempt.log(logging.WARNING, f"was cancelled: {reason}", error)
             else:
                 attempt.log(logging.ERROR, "has failed", error)
-            return results.failed(error, reason)
+            return results.failed(error, reason, self._describe_error)
 
     async def _run_in_hook(
         self, served: _Served, call: Call, db: Any, output: bytes | None

@@ -11,6 +11,7 @@ from typing import Any
 
 from .. import json
 from .._sagas.values import OMITTED
+from .._serving.error_text import DescribeError, described
 from ..barrier import BarrierError, Settled
 from ..errors import RetryLater
 
@@ -48,17 +49,24 @@ def of_barrier(settled: Settled) -> Result:
     raise BarrierError(f"the barrier's row does not fit the call: {settled.state}")
 
 
-def failed(error: BaseException, cancelled_for: str | None = None) -> Result:
-    kind, message = _cut(type(error).__name__, _TYPE_BYTES_MAX), _message(error)
+def failed(
+    error: BaseException, cancelled_for: str | None = None, describe: DescribeError | None = None
+) -> Result:
+    kind = _cut(type(error).__name__, _TYPE_BYTES_MAX)
+    message = described(describe, error) if describe else _message(error)
+    if message is None:
+        return {"outcome": "failed", "exception": {"type": kind, "message": ""}}
     if cancelled_for and message != cancelled_for:
         message = f"cancelled ({cancelled_for}): {message}".removesuffix(": ")
     message = _cut(message, _MESSAGE_BYTES_MAX)
-    stack = _stack(error, _EXCEPTION_BYTES_MAX - len((kind + message).encode()))
+    limit = _EXCEPTION_BYTES_MAX - len((kind + message).encode())
+    stack = _stack(error, limit, quotes_causes=describe is None)
     return {"outcome": "failed", "exception": {"type": kind, "message": message, "stack": stack}}
 
 
-def retry_later(later: RetryLater) -> Result:
-    message = _cut(_message(later), _MESSAGE_BYTES_MAX)
+def retry_later(later: RetryLater, describe: DescribeError | None = None) -> Result:
+    text = described(describe, later) if describe else _message(later)
+    message = _cut(text or "", _MESSAGE_BYTES_MAX)
     exception = {"type": _cut(type(later).__name__, _TYPE_BYTES_MAX), "message": message}
     return {"outcome": "failed", "exception": exception, "retry_after_ms": later._after_ms}
 
@@ -85,12 +93,12 @@ def _message(error: BaseException) -> str:
         return "its message cannot be read"
 
 
-def _stack(error: BaseException, limit: int) -> str:
+def _stack(error: BaseException, limit: int, *, quotes_causes: bool) -> str:
     """The frames of the error, and then its causes with theirs. Long stacks lose their middle."""
-    parts = [
-        (f"Caused by {type(one).__name__}: {_cut(_message(one), _CAUSE_BYTES_MAX)}", _frames(one))
-        for one in _with_causes(error)
-    ]
+    parts = []
+    for one in _with_causes(error):
+        quote = f": {_cut(_message(one), _CAUSE_BYTES_MAX)}" if quotes_causes else ""
+        parts.append((f"Caused by {type(one).__name__}{quote}", _frames(one)))
     if len(parts) == 1 and not parts[0][1]:
         return ""
     parts[0] = "Traceback (most recent call last):", parts[0][1]

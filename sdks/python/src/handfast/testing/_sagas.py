@@ -158,12 +158,16 @@ class SagaTest:
         That moves the clock by seconds, or by minutes if an undo or delivery keeps failing.
         A queued run only waits if its `delay` lasts, or if the run before it settles without
         ending; in a saga with a `queue`, all runs that have begun must. If the node reads an outbox
-        table, this first waits for up to 10 s until the run appears.
+        table, this first waits for up to 10 s until the run appears. The undos of the run's unused
+        signals are settled too.
         """
         end = time.monotonic() + timeout
         if self._reads_outbox:
             self._wait_until_known(gid, min(timeout, _APPEAR_WITHIN_SECONDS))
-        return self._settle(gid, end)
+        run = self._settle(gid, end)
+        for unused in self.hf.list_runs(prefix=f"{gid}:unused-", state="open"):
+            self._settle(unused["gid"], end)
+        return run
 
     def _wait_until_known(self, gid: str, timeout: float) -> None:
         end = time.monotonic() + timeout
