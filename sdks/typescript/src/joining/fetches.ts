@@ -7,7 +7,7 @@
 import { subscribe } from "node:diagnostics_channel";
 import type { ClientRequest, IncomingMessage } from "node:http";
 
-import { JOIN, JOINED } from "./headers.js";
+import { JOIN, JOINED, headerOf } from "./headers.js";
 
 /** What `fetch` has done with the headers of one call. `node:http` notes only redirects. */
 export interface FetchProgress {
@@ -31,15 +31,18 @@ const JOIN_VALUE = new RegExp(String.raw`(?:^|[\n,])${JOIN}[:,] ?([\w.:/-]+)`, "
 const watched = new Map<string, FetchProgress>();
 let isSubscribed = false;
 
+/** HTTP/1.1 gives a list in which names and values alternate, and HTTP/2 an object. */
+function hasJoinedHeader(headers: unknown): boolean {
+  if (!Array.isArray(headers)) return Boolean(headerOf(Object(headers) as object, JOINED));
+  return headers.some((one, at) => at % 2 === 0 && String(one).toLowerCase() === JOINED);
+}
+
 function note(message: unknown): void {
   if (watched.size === 0) return;
   const { request, response } = message as Exchange;
   const progress = watched.get(JOIN_VALUE.exec(String(request.headers))?.[1] ?? "");
-  const headers = response?.headers;
-  // An unknown form must not make a call look unanswered.
   if (progress && response) {
-    progress.hasJoined ||=
-      !Array.isArray(headers) || headers.some((one) => String(one).toLowerCase() === JOINED);
+    progress.hasJoined ||= hasJoinedHeader(response.headers);
     const isRedirect = REDIRECTS_TO_GET.includes(response.statusCode ?? 0);
     progress.redirectedMethod = isRedirect ? request.method : undefined;
   } else if (progress) {

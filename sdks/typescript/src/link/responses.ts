@@ -6,6 +6,8 @@
 const RESPONSE_BYTES_MAX = 8 << 20;
 /** Node.js and the package `undici` share it. The number is the version of its interface. */
 const DISPATCHER = Symbol.for("undici.globalDispatcher.1");
+/** The interface that the global `fetch` uses. Only this one speaks HTTP/2. */
+export const FETCH_DISPATCHER = "undici.globalDispatcher.2";
 /** A test's replacement of the global `fetch` must see every request. */
 const ORIGINAL_FETCH = globalThis.fetch;
 
@@ -27,6 +29,7 @@ export interface PlainRequest {
 /** The part of undici's dispatcher that is used. */
 interface Dispatcher {
   dispatch(request: object, handler: object): unknown;
+  isMockActive?: boolean | undefined;
 }
 
 /** Stops one request, in a fraction of the time that an `AbortController` takes to make. */
@@ -62,6 +65,18 @@ class Chunks {
   text(): string {
     return Buffer.concat(this.#all).toString();
   }
+}
+
+/**
+ * The option that keeps the global `fetch` on HTTP/1.1. There, a request that is given up closes its
+ * connection. With HTTP/2, all retries would share a dead connection until two pings have failed.
+ */
+export function withoutHttp2(): { dispatcher?: Dispatcher } {
+  const shared = Reflect.get(globalThis, Symbol.for(FETCH_DISPATCHER)) as Dispatcher | undefined;
+  if (!shared) return {};
+  const dispatch = (request: object, handler: object) =>
+    shared.dispatch({ ...request, allowH2: false }, handler);
+  return { dispatcher: { dispatch, isMockActive: shared.isMockActive } };
 }
 
 /** Reads a response of `fetch`. */

@@ -22,6 +22,7 @@ import {
   type WholeResponse,
   dispatch,
   readWhole,
+  withoutHttp2,
 } from "./responses.js";
 import { waitSignal } from "../workers/step-signal.js";
 import { type Edition, checkEdition } from "../edition.js";
@@ -71,7 +72,10 @@ export interface ClientOptions {
   failFast?: boolean;
   /** Returns the current trace; called once for each call. */
   trace?: () => Trace | undefined;
-  /** Replaces the global `fetch`, for example to trust another certificate authority. */
+  /**
+   * Replaces the global `fetch`, for example to trust another certificate authority. Give its
+   * dispatcher `allowH2: false`, or else retries stay on a dead connection of HTTP/2.
+   */
   fetch?: typeof fetch;
 }
 
@@ -315,7 +319,10 @@ export class Transport {
   }
 
   async #fetch(url: string, init: RequestInit): Promise<WholeResponse> {
-    return readWhole(await (this.#options.fetch ?? fetch)(url, { ...init, redirect: "manual" }));
+    const { fetch: own } = this.#options;
+    // The application's own `fetch` chooses its dispatcher.
+    const request = { ...init, redirect: "manual", ...(!own && withoutHttp2()) } as RequestInit;
+    return readWhole(await (own ?? fetch)(url, request));
   }
 
   #headers(options: CallOptions): Record<string, string> {

@@ -7,6 +7,7 @@
 import { MessageChannel, Worker as Thread, receiveMessageOnPort } from "node:worker_threads";
 
 import { messageOf } from "../errors.js";
+import { FETCH_DISPATCHER } from "../link/responses.js";
 import { warn } from "../log.js";
 import type * as wire from "../wire.js";
 
@@ -33,6 +34,11 @@ const SOURCE = `
 const { parentPort, workerData: { renewedAt, nextResponse, notices } } = require("node:worker_threads");
 const now = () => process.hrtime.bigint() / 1_000_000n;
 let latest, timer;
+// As \`withoutHttp2\`: a renewal that has timed out must not be repeated on the same connection.
+const dispatcher = {
+  dispatch: (request, handler) =>
+    globalThis[Symbol.for("${FETCH_DISPATCHER}")].dispatch({ ...request, allowH2: false }, handler),
+};
 
 parentPort.on("message", (renewal) => {
   latest = renewal;
@@ -49,7 +55,7 @@ async function renew(renewal) {
   const signal = AbortSignal.timeout(Math.max(leaseMs / 4, 1000));
   const send = async (fields) => {
     const body = JSON.stringify({ ...renewal.body, silent_ms, ...fields });
-    const request = { method: "POST", headers, body, signal, redirect: "manual" };
+    const request = { method: "POST", headers, body, signal, dispatcher, redirect: "manual" };
     return (await fetch(urls[0], request)).json();
   };
   let pauseMs = leaseMs / 4;
