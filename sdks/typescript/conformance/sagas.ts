@@ -133,7 +133,8 @@ function declare(hf: Handfast, command: Command) {
       else if (kind === "external") saga.external(name, own);
       else if (kind === "after_commit") saga.afterCommit(name, own);
       else if (kind === "after_abort") saga.afterAbort(name, own);
-      else if (fields.kind === "wait") saga.wait(name, fields);
+      else if (fields.kind === "wait")
+        saga.wait(name, { ...fields, undo: fields.undo ? work("undo") : undefined } as never);
       else saga.branch(name, { ...fields, onExhausted } as never, { literalStrings: false });
     }
     return saga;

@@ -6,6 +6,7 @@ export * as barrier from "./barrier.js";
 export { BarrierError } from "./barrier.js";
 export { BadCall, type CallKind, readCall, type ServiceCall, type WithUuidKey } from "./call.js";
 export type { CallHook, CallInfo } from "./handlers/call-hook.js";
+export type { DescribeError } from "./handlers/describe-error.js";
 export { localTransaction } from "./database.js";
 export type { Connection, ConnectionOf, IsolationLevel, Pool } from "./database.js";
 export type { Edition } from "./edition.js";

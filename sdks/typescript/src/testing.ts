@@ -102,14 +102,19 @@ export class TestNode implements AsyncDisposable {
    *
    * A queued run only waits if its delay is not over, or the run ahead of it has settled without
    * ending; in a saga with a `queue`, all runs that have begun must have. If the node reads an
-   * outbox table, this first waits for up to 10 s until the run appears.
+   * outbox table, this first waits for up to 10 s until the run appears. The undos of the run's
+   * unused signals are settled too.
    */
   async settle(gid: string, timeoutMs = 60_000): Promise<wire.Transaction> {
     const readsOutbox = Object.entries(this.options.settings ?? {}).some(
       ([key, value]) => key.endsWith(".outbox") && String(value) === "true",
     );
     if (readsOutbox) await this.#waitUntilKnown(gid, Math.min(timeoutMs, APPEAR_WITHIN_MS));
-    return this.#settle(gid, timeoutMs);
+    const run = await this.#settle(gid, timeoutMs);
+    for await (const unused of this.client.listRuns({ prefix: `${gid}:unused-`, state: "open" })) {
+      await this.#settle(unused.gid, timeoutMs);
+    }
+    return run;
   }
 
   async #waitUntilKnown(gid: string, timeoutMs: number): Promise<void> {
@@ -274,7 +279,8 @@ export function failStep(
   step: string,
   { refuse, retryLater: after, undo = false, times = Infinity }: FailOptions = {},
 ): Disposable {
-  const [served, call] = [declaration.functions.get(step), undo ? "undo" : "do"] as const;
+  const served = declaration.functions.get(step);
+  const call = undo && !served?.isUndoOfWait ? "undo" : "do";
   if (!served?.[call]) {
     throw new TypeError(`saga ${declaration.label} has no function for the ${call} of \`${step}\``);
   }

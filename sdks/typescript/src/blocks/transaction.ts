@@ -69,6 +69,10 @@ type Wait = Fields<
   | "signals"
   | "accept"
   | "unused"
+  | "id"
+  | "resource"
+  | "undo"
+  | "undo_retry"
   | Duration<"within" | "delay">
   | "on_timeout"
   | "until"

@@ -16,9 +16,10 @@ const OPTIONS = {
   transaction: words(BLOCK),
   retry: words(`${BLOCK} attempts`),
   outbox: words(`${RUN} ask deliver input labels deadlineMs`),
-  worker: words("concurrency graceMs healthAddress onError aroundCall removeBarrierRowsAfterMs"),
+  worker: words(`concurrency graceMs healthAddress onError aroundCall describeError
+    removeBarrierRowsAfterMs`),
   steps: words(`pool joinPool secret sagaPrefix toleranceMs rootPath bodyBytesMax onError
-    aroundCall edition`),
+    aroundCall describeError edition`),
 };
 
 /** The fields of a saga in code: those of the API, and the SDK's own. */
@@ -28,7 +29,7 @@ const FIELDS = {
     branches queue edition`),
   branch: words(`do undo needs output retry undo_retry timeout timeout_ms undo_timeout
     undo_timeout_ms concurrency onExhausted absent_is_undone accept after at_once cancel checks
-    compensation confirm delay delay_ms events expect fence for_each if isolation keys kind
+    compensation confirm delay delay_ms events expect fence for_each id if isolation keys kind
     limit lock_timeout lock_timeout_ms message name no_return on_exhausted on_refusal on_timeout
     order_key poll read reply_within reply_within_ms require resource responses signal signals sql
     statement_timeout statement_timeout_ms try until unused when within within_ms without_output`),

@@ -3,6 +3,7 @@
 import { BarrierError } from "./barrier-row.js";
 import type * as barrier from "../barrier.js";
 import { BadCall, type CallKind, readCall, type ServiceCall } from "../call.js";
+import { type DescribeError, described } from "./describe-error.js";
 import { UsageError } from "../errors.js";
 import { FencedOff } from "../fence.js";
 import { BadBody, type Incoming, type ProblemParts, problem } from "./incoming.js";
@@ -10,6 +11,8 @@ import { parseJson, stringifyJson } from "../json.js";
 import { logFailure } from "../log.js";
 import { RetryLater } from "./retry-later.js";
 import { BadSignature, type Secrets, type SignedRequest, verifySignature } from "./signature.js";
+
+const DESCRIPTION_LENGTH_MAX = 700;
 
 /** Which calls are accepted. */
 export interface CallSettings {
@@ -23,6 +26,8 @@ export interface CallSettings {
   readonly bodyBytesMax?: number;
   /** Gets each error that fails a call with 500. By default, its stack is printed. */
   readonly onError?: (error: unknown, call: ServiceCall | undefined) => unknown;
+  /** Gives the text that the node gets for such an error, besides its name. */
+  readonly describeError?: DescribeError;
 }
 
 /** Return it from a work that has only stored a job. The call gets 202, and counts as not done. */
@@ -80,7 +85,7 @@ export function accepting<R extends object>(
       const rejected = work ? undefined : rejection(error);
       if (rejected) return marked("rejected", rejected);
       void (async () => await onError(error, call))().catch(() => logFailure(error, call));
-      const response = marked("failed", failure(error));
+      const response = marked("failed", failure(error, settings.describeError));
       if (functionName) response.headers.set("handfast-function", encodeURIComponent(functionName));
       return response;
     }
@@ -105,15 +110,18 @@ function marked(mark: Mark, response: Response): Response {
   return response;
 }
 
-/** The text of the application's errors may hold its secrets, so the node gets none of it. */
-function failure(error: unknown): Response {
+/** The text of the application's errors may hold its secrets, so the node gets only the hook's. */
+function failure(error: unknown, describe: DescribeError | undefined): Response {
   const isOwn = error instanceof UsageError || error instanceof BarrierError;
+  const text = describe && described(describe, error);
+  // A buffer replaces the half of a surrogate pair that the cut may leave.
+  const quote = text ? `: ${Buffer.from(text.slice(0, DESCRIPTION_LENGTH_MAX)).toString()}` : "";
   const name = error instanceof Error ? error.name : "an error";
   return problem({
     status: 500,
     code: "handler_failed",
     title: "The call has failed.",
-    detail: isOwn ? error.message : `it has thrown ${name}`,
+    detail: isOwn && !describe ? error.message : `it has thrown ${name}${quote}`,
     cure: "Read the stack in the service's log. To refuse a call, throw `Refusal`.",
   });
 }

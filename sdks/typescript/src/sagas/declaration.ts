@@ -21,6 +21,8 @@ import type {
   Served,
   Timeout,
   UndoTimeout,
+  WaitFields,
+  WaitUndo,
   WorkerSagaSettings,
 } from "./types.js";
 import { fieldLostInUnion } from "./unions.js";
@@ -39,6 +41,9 @@ export type Declared = Pick<Served, "do" | "undo" | "concurrency" | "isolation">
   Omit<Branch, "name" | "do" | "undo" | "isolation"> &
   Timeout &
   UndoTimeout & { needs?: readonly string[] };
+
+/** A wait as its user has written it. */
+type DeclaredWait = WaitFields & WaitUndo<never>;
 
 /** The fields of a branch that say how often and how long its functions are tried. */
 type Retries = Pick<Branch, "retry" | "undo_retry">;
@@ -156,6 +161,7 @@ export class Declaration {
     for (const field of ["retry", "undo_retry"] as const) {
       this.#checkSpelling(`\`${field}\` of \`${name}\``, "retry", branch[field]);
     }
+    if (branch.kind === "wait" && branch.undo !== undefined) this.#checkUndoOfWait(branch);
     this.#checkLimit(name, branch.limit);
     this.#checkUnions(output, name);
     const alone = { name: this.name, version: 1, branches: [branch] };
@@ -206,6 +212,35 @@ export class Declaration {
       declared,
       checksDefaults,
       concurrency,
+      isolation,
+      faults: {},
+    });
+  }
+
+  addWait(name: string, wait: DeclaredWait): void {
+    const { undo } = wait;
+    if (typeof undo !== "function")
+      return this.addBranch({ ...wait, name, kind: "wait" } as Branch);
+    if (wait.resource !== undefined) {
+      throw this.#mistake(`the undo of \`${name}\` is a function: remove the wait's \`resource\``);
+    }
+    if ("needs" in wait) {
+      const why = "may run long after the run has ended, and gets only the input and its signal";
+      throw this.#mistake(`the undo of \`${name}\` ${why}: remove \`needs\``);
+    }
+    const { isolation, ...fields } = this.#withTimeouts(name, { ...wait, undo });
+    if (isolation !== undefined) this.#checkIsolation(name, "delivery", isolation);
+    const [needs, { resource }] = [[name], this];
+    const body = bodyOf(needs, {}, this.isInWorkers);
+    const call = { call: this.callOf(this.name, this.settings.version, name), body };
+    this.addBranch({ ...fields, name, kind: "wait", resource, undo: call });
+    this.functions.set(name, {
+      kind: "delivery",
+      isUndoOfWait: true,
+      needs,
+      do: undo,
+      declared: wait,
+      checksDefaults: false,
       isolation,
       faults: {},
     });
@@ -284,6 +319,15 @@ export class Declaration {
     }
   }
 
+  #checkUndoOfWait({ name, id, resource }: Pick<Branch, "name" | "id" | "resource">): void {
+    const subject = `the wait \`${name}\` has an undo`;
+    if (id === undefined) {
+      const cure = 'give it an `id`, such as `id: "data.charge"`';
+      throw this.#mistake(`${subject}, so it must tell a repeat from a second signal: ${cure}`);
+    }
+    if (!resource) throw this.#mistake(`${subject}: name its receiver in \`resource\``);
+  }
+
   #checkQueue(queue: NonNullable<DefinitionSettings["queue"]>): void {
     if (typeof queue === "object") this.#checkSpelling("`queue`", "queue", queue);
     const { key, concurrency } = queue;
@@ -332,7 +376,10 @@ export class Declaration {
   }
 
   /** Moves the timeouts to where the definition has them: `call_ms` of the retries. */
-  #withTimeouts(name: string, declared: Declared): Declared {
+  #withTimeouts<T extends Omit<Declared, "do">>(
+    name: string,
+    declared: T,
+  ): Omit<T, keyof (Timeout & UndoTimeout)> {
     const { timeout, timeout_ms, undo_timeout, undo_timeout_ms, ...rest } = declared;
     const limit = (field: string, text: unknown, ms: unknown, into: keyof Retries): Retries => {
       if (text === undefined && ms === undefined) return {};

@@ -254,13 +254,15 @@ async function unserved(
 ): Promise<UnservedRuns | undefined> {
   const gids = await openRuns(transport, `${name}@${version}`);
   if (gids.length === 0) return undefined;
-  const isFunction = ({ resource, name: step, do: call }: wire.Branch) =>
-    sagas.some(
+  const isFunction = ({ resource, name: step, kind, undo, do: own }: wire.Branch) => {
+    const call = kind === "wait" ? undo : own;
+    return sagas.some(
       (saga) =>
         resource === saga.resource &&
         typeof call === "object" &&
         call.call === saga.callOf(name, version, step),
     );
+  };
   const { branches } = await read(transport, name, version);
   const steps = branches.filter(isFunction).map((branch) => branch.name);
   return steps.length > 0 ? { saga: name, version, steps, gids } : undefined;

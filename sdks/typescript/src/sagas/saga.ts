@@ -18,6 +18,7 @@ import type {
   Shape,
   Visible,
   WaitFields,
+  WaitUndo,
   WorkerSagaSettings,
 } from "./types.js";
 
@@ -121,9 +122,14 @@ export class Saga<Db, S, Outputs> implements AnySaga<S, Outputs> {
     Continue extends wire.OnTimeout = never,
   >(
     name: Name,
-    wait: WaitFields & Typed<Output> & { if?: If; on_timeout?: Continue },
+    wait: WaitFields &
+      Typed<Output> &
+      WaitUndo<Call<S, Record<Name, Output>, Name, never> & WithDb<Db>> & {
+        if?: If;
+        on_timeout?: Continue;
+      },
   ): Saga<Db, S, Outputs & Record<Name, Visible<Output, never, If, Continue>>> {
-    this.declaration.addBranch({ ...wait, name, kind: "wait" });
+    this.declaration.addWait(name, wait);
     return this.#grown();
   }
 

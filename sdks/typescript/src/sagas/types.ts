@@ -186,8 +186,22 @@ type WaitTime = "delay" | "delay_ms" | "within" | "within_ms" | "until";
 /** The fields of a wait that leave the type of its output alone. */
 export type WaitFields = Pick<
   Branch,
-  WaitTime | "signal" | "signals" | "accept" | "unused" | "require" | "after"
+  WaitTime | "signal" | "signals" | "accept" | "unused" | "require" | "after" | "id"
 >;
+
+/** The undo of a wait. `Call` is what a function gets. */
+export interface WaitUndo<Call> extends Isolation, Pick<Branch, "resource" | "undo_retry"> {
+  /**
+   * Gets each signal that the run will not use, once for each `id`: a late one, a second one, and
+   * one of a run that aborts. A function has the signal's data in `outputs`, under the wait's name,
+   * and is called until it returns. Any other call needs `resource`.
+   */
+  undo?: ((call: Call) => unknown) | Branch["undo"];
+  /** The time limit of one attempt in a worker: 10 minutes by default, a day at most. */
+  undo_timeout?: string;
+  /** `undo_timeout` in milliseconds. */
+  undo_timeout_ms?: number;
+}
 
 /** A way in which a test makes a function fail. */
 export interface Fault {
@@ -202,6 +216,8 @@ export interface Fault {
 /** A function branch, as it is served. */
 export interface Served extends Concurrency, Isolation {
   readonly kind: "transaction" | "external" | "delivery";
+  /** Whether `do` is the undo of a wait, which the node calls as a delivery. */
+  readonly isUndoOfWait?: true;
   readonly needs: readonly string[];
   readonly do: (call: never) => unknown;
   readonly undo?: ((call: never) => unknown) | undefined;

@@ -25,8 +25,8 @@ function conditionsIn(branches: readonly wire.Branch[]): string {
 /** The functions whose output a condition compares with null. */
 function nullTests(saga: Declaration, branches: readonly wire.Branch[]): wire.Branch[] {
   const conditions = conditionsIn(branches);
-  return branches.filter(({ name, for_each }) => {
-    if (!saga.functions.has(name) || for_each !== undefined) return false;
+  return branches.filter(({ name, kind, for_each }) => {
+    if (!saga.functions.has(name) || kind === "wait" || for_each !== undefined) return false;
     const output = String.raw`(?<![\w.'"])(?:${formsOf(name)})(?![\w.[])`;
     const nullTest = new RegExp(String.raw`${output}\s*[!=]=\s*null\b|\bnull\s*[!=]=\s*${output}`);
     return nullTest.test(conditions);

@@ -42,7 +42,7 @@ export async function runAttempt(
   leased: wire.WorkerCall,
   state: AttemptState,
   onError: CallSettings["onError"] = logFailure,
-  options: InvokeOptions,
+  { describeError, ...options }: InvokeOptions & Pick<CallSettings, "describeError">,
 ): Promise<wire.WorkerResult> {
   const { lease, gid, branch, step: name, attempt, headers } = leased;
   const { signal } = state;
@@ -63,7 +63,7 @@ export async function runAttempt(
     const step = { saga, name, served, call, key, body, signal, ...options };
     return await withStepSignal(signal, () => runFunction(step, kind, lease, state));
   } catch (error) {
-    const exception = exceptionOf(error, signal);
+    const exception = exceptionOf(error, signal, describeError);
     const failed = { lease, outcome: "failed", function: functionName(served, kind) } as const;
     if (error instanceof RetryLater) {
       return { ...failed, exception: { ...exception, stack: "" }, retry_after_ms: error.afterMs };

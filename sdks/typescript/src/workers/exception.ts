@@ -1,5 +1,6 @@
 /** Describes an error for the node. Its fields are left out, because they can hold credentials. */
 
+import { type DescribeError, described } from "../handlers/describe-error.js";
 import { describeThrown, withCauses } from "../log.js";
 import type * as wire from "../wire.js";
 
@@ -8,6 +9,7 @@ const TYPE_BYTES_MAX = 100;
 const MESSAGE_BYTES_MAX = 1000;
 const CAUSE_MESSAGE_BYTES_MAX = 200;
 const CUT_MARK = "…";
+const FRAME_WITH_FILE = /(?:[/\\]|node:)[^/\\]*:\d+:\d+\)?$/;
 
 /** Cuts between characters, and replaces half of a surrogate pair. */
 function cut(text: string, bytesMax: number): string {
@@ -30,12 +32,15 @@ function partsOf(error: unknown): { type: string; message: string; frames: strin
 }
 
 /** The innermost frames come first. Each cause gets its share of the room that is left. */
-function stackOf(chain: unknown[], bytesMax: number): string {
+function stackOf(chain: unknown[], bytesMax: number, hasMessages: boolean): string {
   const parts: string[] = [];
   let left = bytesMax;
   for (const [at, { type, message, frames }] of chain.map(partsOf).entries()) {
-    const title = at === 0 ? [] : [`caused by: ${type}: ${cut(message, CAUSE_MESSAGE_BYTES_MAX)}`];
-    const part = cut([...title, ...frames].join("\n"), Math.floor(left / (chain.length - at)) - 1);
+    const quote = hasMessages ? `: ${cut(message, CAUSE_MESSAGE_BYTES_MAX)}` : "";
+    const title = at === 0 ? [] : [`caused by: ${type}${quote}`];
+    // The stack keeps the first message of an error whose message was changed afterwards.
+    const lines = hasMessages ? frames : frames.filter((line) => FRAME_WITH_FILE.test(line));
+    const part = cut([...title, ...lines].join("\n"), Math.floor(left / (chain.length - at)) - 1);
     left -= Buffer.byteLength(part) + 1;
     if (part) parts.push(part);
   }
@@ -43,13 +48,23 @@ function stackOf(chain: unknown[], bytesMax: number): string {
 }
 
 /** The error in at most 3,000 bytes. If the function was cancelled, the message says why. */
-export function exceptionOf(error: unknown, signal: AbortSignal): Required<wire.WorkerException> {
+export function exceptionOf(
+  error: unknown,
+  signal: AbortSignal,
+  describe?: DescribeError,
+): Required<wire.WorkerException> {
   try {
-    const { type, message: own } = partsOf(error);
+    const { type, message: original } = partsOf(error);
+    const own = describe ? described(describe, error) : original;
+    if (own === undefined) return { type, message: "", stack: "" };
     const cancellation = signal.aborted && error !== signal.reason && (signal.reason as Error);
     const why = cancellation ? ` (cancelled, because ${cancellation.message})` : "";
     const message = cut(own, MESSAGE_BYTES_MAX) + why;
-    const stack = stackOf(withCauses(error), BYTES_MAX - Buffer.byteLength(type + message));
+    const stack = stackOf(
+      withCauses(error),
+      BYTES_MAX - Buffer.byteLength(type + message),
+      !describe,
+    );
     return { type, message, stack };
   } catch {
     return { type: "Error", message: "a getter of the error throws", stack: "" };

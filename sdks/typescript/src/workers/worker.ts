@@ -6,6 +6,7 @@ import { setImmediate } from "node:timers/promises";
 import type { CallSettings } from "../handlers/answers.js";
 import { Backoff, TIMER_MS_MAX } from "../link/backoff.js";
 import type { CallHook } from "../handlers/call-hook.js";
+import type { DescribeError } from "../handlers/describe-error.js";
 import { messageOf } from "../errors.js";
 import { warnOfUnknownOptions } from "../fields/keywords.js";
 import { warn } from "../log.js";
@@ -44,6 +45,8 @@ export interface WorkerOptions {
   readonly onError?: CallSettings["onError"];
   /** Runs around each call of a function, for tracing and error reporting. */
   readonly aroundCall?: CallHook;
+  /** Gives the text that the node gets for a function's error, in place of its message. */
+  readonly describeError?: DescribeError;
   /**
    * How long after a run's end the barrier keeps its steps' rows, which hold their outputs. At most
    * half of the node's `retention_ms`. By default they stay for ever, because a node that is
@@ -79,7 +82,8 @@ export class Worker implements AsyncDisposable {
   #isAnnouncingStop = false;
 
   constructor(transport: Transport, sagas: readonly AnySaga[], options: WorkerOptions) {
-    const { concurrency = 64, graceMs = Infinity, healthAddress, onError, aroundCall } = options;
+    const { concurrency = 64, graceMs = Infinity, healthAddress } = options;
+    const { onError, aroundCall, describeError } = options;
     if ("declaration" in options) throw new TypeError("give a worker several sagas as one list");
     warnOfUnknownOptions("worker", options);
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > LEASES_MAX) {
@@ -101,7 +105,7 @@ export class Worker implements AsyncDisposable {
     this.#functions = new RunningFunctions(
       this.#link,
       stepLimits,
-      (call, state) => runAttempt(byLabel, call, state, onError, { aroundCall }),
+      (call, state) => runAttempt(byLabel, call, state, onError, { aroundCall, describeError }),
       (call, result) => this.#report(call, result),
     );
     if (healthAddress !== undefined) {
