@@ -39,6 +39,10 @@ class NewBooking(BaseModel):
     card: Text
 
 
+class NewPayment(BaseModel):
+    charge: Text
+
+
 class BookingStatus(BaseModel):
     id: UUID
     customer: str
@@ -70,6 +74,15 @@ async def cancel(id: UUID) -> dict[str, UUID]:
         if await db.scalar(mark.returning(Booking.id)) is None:
             raise HTTPException(409, "no open booking has this id")
         await hf.with_commit(db).cancel(f"booking-{id}", reason="the customer has cancelled")
+    return {"id": id}
+
+
+@app.post("/bookings/{id}/payments", status_code=202)
+async def take_payment(id: UUID, payment: NewPayment) -> dict[str, UUID]:
+    async with sessions.begin() as db:
+        if await db.get(Booking, id) is None:
+            raise HTTPException(404, "there is no such booking")
+        await hf.with_commit(db).signal(f"booking-{id}", "payment", {"charge": payment.charge})
     return {"id": id}
 
 

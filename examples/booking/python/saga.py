@@ -23,6 +23,11 @@ class BookingInput:
     card: str
 
 
+@dataclass
+class Payment:
+    charge: str
+
+
 booking = Saga(
     "booking",
     version=1,
@@ -37,15 +42,12 @@ booking = Saga(
 
 @booking.transaction(compensation="easy")
 def quote(input: BookingInput, db: Session) -> int:
-    # A run can leave its queue before the node has read its cancellation.
-    if db.get_one(Booking, input.id).status == "cancelling":
-        raise Refused("cancelled")
     if db.scalar(select(Ticket.booking).where(Ticket.seat == input.seat)):
         raise Refused("seat taken")
     return db.get_one(Seat, input.seat).price
 
 
-@booking.external
+@booking.external(only_if="input.card != 'transfer'")
 def charge(input: BookingInput, quote: int, key: str) -> str:
     body = {"card": input.card, "amount": quote}
     response = provider.post("/charges", json=body, headers={"Idempotency-Key": key})
@@ -60,9 +62,19 @@ def refund(key: str) -> None:
     provider.post("/refunds", json={"key": key}).raise_for_status()
 
 
+paid = booking.wait(
+    "paid", signal="payment", within="15m", id="data.charge", only_if="input.card == 'transfer'"
+)
+
+
+@paid.undo
+def refund_transfer(paid: Payment) -> None:
+    provider.post("/refunds", json={"charge": paid.charge}).raise_for_status()
+
+
 @booking.transaction(retry={"attempts": 3})
-def issue(input: BookingInput, charge: str, db: Session) -> None:
-    db.add(Ticket(booking=input.id, seat=input.seat, charge=charge))
+def issue(input: BookingInput, charge: str | None, paid: Payment | None, db: Session) -> None:
+    db.add(Ticket(booking=input.id, seat=input.seat, charge=paid.charge if paid else charge))
 
 
 @issue.undo

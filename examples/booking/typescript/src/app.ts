@@ -26,6 +26,7 @@ app.use(idempotency(hf, { service: "booking", caller: ["nobody"], rules: [rule] 
 const Id = z.guid().toLowerCase();
 const Text = z.string().regex(/^[ -\u{10ffff}]{1,64}$/u, "must be 1 to 64 printable characters");
 const NewBooking = z.object({ customer: Text, seat: Text, card: Text });
+const NewPayment = z.object({ charge: Text });
 
 app.post("/bookings", async (request, response) => {
   const id = Id.parse(request.get("Idempotency-Key"));
@@ -59,6 +60,18 @@ app.post("/bookings/:id/cancel", async (request, response) => {
   });
   if (isOpen) response.status(202).json({ id });
   else response.status(409).json({ error: "no open booking has this id" });
+});
+
+app.post("/bookings/:id/payments", async (request, response) => {
+  const id = Id.parse(request.params.id);
+  const payment = NewPayment.parse(request.body);
+  const exists = await localTransaction(pool, async (db) => {
+    if (!(await db.query("SELECT FROM bookings WHERE id = $1", [id])).rowCount) return false;
+    await hf.withCommit(db).signal(`booking-${id}`, "payment", payment);
+    return true;
+  });
+  if (exists) response.status(202).json({ id });
+  else response.status(404).json({ error: "there is no such booking" });
 });
 
 app.get("/bookings/:id", async (request, response) => {

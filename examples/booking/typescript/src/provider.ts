@@ -33,3 +33,8 @@ export async function refundCharge(key: string, signal: AbortSignal): Promise<vo
   const response = await post("/refunds", { key }, key, signal);
   if (!response.ok) throw new Error(`the provider responded ${response.status} to a refund`);
 }
+
+export async function refundTransfer(id: string, key: string, signal: AbortSignal): Promise<void> {
+  const response = await post("/refunds", { charge: id }, key, signal);
+  if (!response.ok) throw new Error(`the provider responded ${response.status} to a refund`);
+}

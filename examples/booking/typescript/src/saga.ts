@@ -3,7 +3,7 @@
 import { Refusal, saga, template } from "handfast";
 import { z } from "zod";
 
-import { chargeCard, refundCharge } from "./provider.js";
+import { chargeCard, refundCharge, refundTransfer } from "./provider.js";
 import { pool } from "./settings.js";
 
 const BookingInput = z.object({
@@ -26,9 +26,6 @@ export const booking = saga("booking", {
   .transaction("quote", {
     compensation: "easy",
     async do({ input, db }) {
-      // A run can leave its queue before the node has read its cancellation.
-      const cancelled = "SELECT FROM bookings WHERE id = $1 AND status = 'cancelling'";
-      if ((await db.query(cancelled, [input.id])).rowCount) throw new Refusal("cancelled");
       const { rows } = await db.query<{ price: number }>(
         "SELECT price FROM seats WHERE id = $1 AND NOT EXISTS (SELECT FROM tickets WHERE seat = $1)",
         [input.seat],
@@ -38,17 +35,26 @@ export const booking = saga("booking", {
     },
   })
   .external("charge", {
+    if: "input.card != 'transfer'",
     needs: ["quote"],
     do: ({ input, outputs, key, signal }) => chargeCard(input.card, outputs.quote, key, signal),
     // By the key, because the charge's id is unknown if the provider's response was lost.
     undo: ({ key, signal }) => refundCharge(key, signal),
   })
+  .wait("paid", {
+    if: "input.card == 'transfer'",
+    signal: "payment",
+    within: "15m",
+    id: "data.charge",
+    output: z.object({ charge: z.string() }),
+    undo: ({ outputs, key, signal }) => refundTransfer(outputs.paid.charge, key, signal),
+  })
   .transaction("issue", {
-    needs: ["charge"],
+    needs: ["charge", "paid"],
     retry: { attempts: 3 },
     async do({ input, outputs, db }) {
       const insert = "INSERT INTO tickets (booking, seat, charge) VALUES ($1, $2, $3)";
-      await db.query(insert, [input.id, input.seat, outputs.charge]);
+      await db.query(insert, [input.id, input.seat, outputs.paid?.charge ?? outputs.charge]);
     },
     async undo({ input, db }) {
       await db.query("DELETE FROM tickets WHERE booking = $1", [input.id]);
