@@ -50,9 +50,15 @@ pub struct Rules {
     /// The driver ignores signals for which this expression is false. No state machine reads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepts: Option<String>,
-    /// Whether the driver drops the signals that a wait does not take. No state machine reads it.
+    /// Whether a wait drops the signals that the run does not use, and that have no undo.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub drops_unused: bool,
+    /// The expression that gives the id of a wait's signal. The driver evaluates it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal_id: Option<String>,
+    /// The delivery that undoes a signal which the run does not use, as JSON for the driver.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal_undo: Option<String>,
     /// For a step or reservation: whether a certain refusal skips it, instead of aborting the run.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub continues_on_refusal: bool,

@@ -88,6 +88,7 @@ pub use commands::{
 };
 pub use decide::conflict_retry::{Again, ConflictRetry};
 pub use effects::{Answer, Effect};
+pub use finish::unused_signals::RecordedSignal;
 pub use inputs::{AckWhen, Begin, Branch, Index, Input, Timer};
 pub use state::{
     evicted::Evicted,

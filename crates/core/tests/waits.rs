@@ -161,7 +161,7 @@ pub fn input(line: &str) -> Input {
             let next = NextTry { gid: (*gid).into(), version: 1, at_ms: now_ms };
             command(who, Command::RestartUnlessCancelled(next.into()), "fixed")
         }
-        ["cancel-aborted", who] => command(who, Command::CancelAborted, "not wanted"),
+        ["cancel-aborted", who] => command(who, Command::CancelLate, "not wanted"),
         ["extend", who, by_ms] => {
             command(who, Command::Extend { by_ms: by_ms.parse().unwrap() }, "the fix is late")
         }
@@ -246,6 +246,8 @@ fn rules(words: &str) -> Rules {
             }
             ("on-refusal", _) => rules.continues_on_refusal = true,
             ("on-abort", _) => rules.on_abort = true,
+            ("undo", _) => rules.signal_undo = Some(String::new()),
+            ("drop", _) => rules.drops_unused = true,
             ("no-return", _) => rules.no_return = true,
             _ => panic!("no such rule: {word}"),
         }

@@ -126,6 +126,12 @@ pub trait LogReader: Send + Sync {
         false
     }
 
+    /// Whether all nodes that use the storage can read all records of this release. It does no I/O.
+    #[doc(hidden)]
+    fn takes_new_records(&self) -> bool {
+        true
+    }
+
     /// As [`LogReader::list`], but only transactions with all of these
     /// [words of labels](handfast_core::labels::word).
     ///

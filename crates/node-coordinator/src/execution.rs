@@ -21,6 +21,7 @@ mod reply_timeouts;
 mod rerun;
 pub(super) mod start_checks;
 mod throttles;
+mod unused_signals;
 mod verdicts;
 mod views;
 mod waits;

@@ -24,6 +24,7 @@ mod responses;
 mod start_chains;
 pub mod start_deliveries;
 pub(super) mod trace_id;
+pub(super) mod unused_signals;
 mod versioned_table;
 pub(super) mod view;
 

@@ -68,6 +68,8 @@ pub(crate) struct Runs {
     damaged_gids: Mutex<BTreeSet<Arc<str>>>,
     /// See [`outbox_time`].
     outboxes_read_to_ms: Mutex<u64>,
+    /// When the node has opened these runs, in ms since 1970.
+    opened_ms: u64,
 }
 
 /// Whether an input starts or ends a plain two-phase commit. Only the decision of such a
@@ -143,6 +145,7 @@ impl Runs {
             role: Arc::clone(role),
             telemetry: Arc::clone(telemetry),
             cluster,
+            opened_ms: recovered.driver().clock().now_ms(),
             driver: recovered.driver(),
             reader,
             reads: Arc::new(Semaphore::new(READS_MAX)),
@@ -182,6 +185,11 @@ impl Runs {
     /// Whether nodes that cannot read queued runs belong to the cluster.
     pub(crate) fn has_older_nodes(&self) -> bool {
         self.reader.has_older_nodes()
+    }
+
+    /// Whether every node that may take a run over can read all records of this release.
+    pub(crate) fn takes_new_records(&self) -> bool {
+        self.reader.takes_new_records()
     }
 
     /// Lets the failing runs of these blocks record the failures that only memory has.

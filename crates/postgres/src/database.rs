@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering::Relaxed},
     },
     thread,
     time::{Duration, Instant},
@@ -47,7 +47,8 @@ pub(crate) struct Server {
     /// The store may have a later one that this node has not seen yet.
     layout: Mutex<LogLayout>,
     /// As of this node's last announcement.
-    has_older_nodes: AtomicBool,
+    /// The lowest format that a living node has announced.
+    oldest_node_format: AtomicI32,
     clock: Clock,
     /// The schema's name, quoted.
     schema: String,
@@ -111,7 +112,7 @@ impl Database {
             primary: Mutex::default(),
             warned_at: Mutex::default(),
             layout: Mutex::new(LogLayout::Plain),
-            has_older_nodes: AtomicBool::new(false),
+            oldest_node_format: AtomicI32::new(crate::schema::ANNOUNCED_FORMAT),
             clock: Clock::default(),
             schema: schema::quoted(&settings.schema),
             runtime: Some(runtime),
@@ -133,12 +134,12 @@ impl Database {
         *self.server.layout.lock()
     }
 
-    pub(crate) fn has_older_nodes(&self) -> bool {
-        self.server.has_older_nodes.load(Relaxed)
+    pub(crate) fn oldest_node_format(&self) -> i32 {
+        self.server.oldest_node_format.load(Relaxed)
     }
 
-    pub(crate) fn set_older_nodes(&self, are_there: bool) {
-        self.server.has_older_nodes.store(are_there, Relaxed);
+    pub(crate) fn set_oldest_node_format(&self, format: i32) {
+        self.server.oldest_node_format.store(format, Relaxed);
     }
 
     pub(crate) fn raise_layout(&self, seen: LogLayout) {

@@ -21,8 +21,10 @@ pub(crate) const SPREAD: u32 = 2;
 pub(crate) const FORMAT_OF_NEW: u32 = 1;
 
 /// What a node announces as its newest format. For a store of format 1 or 2, 3 stands for
-/// [`LogLayout::Labels`], and 4 for [`LogLayout::Generations`] and queued runs.
-pub(crate) const ANNOUNCED_FORMAT: i32 = 4;
+/// [`LogLayout::Labels`], and 4 for [`LogLayout::Generations`] and queued runs. 5 stands for
+/// the records of log format 15.
+pub(crate) const ANNOUNCED_FORMAT: i32 = 5;
+pub(crate) const QUEUES_FORMAT: i32 = 4;
 
 const LABELS: &str = include_str!("schema/labels.sql");
 const REMOVALS: &str = include_str!("schema/removals.sql");

@@ -140,7 +140,7 @@ pub fn without_kind(branch: &Branch) -> Option<&'static str> {
 /// Checks that a branch has what its kind needs, and nothing that its kind does not have.
 fn shape(branch: &Branch) -> Result<(), String> {
     if branch.wait {
-        return Ok(());
+        return crate::signals::undo_of(branch).map_or(Ok(()), |delivery| shape(&delivery));
     }
     if let Some(field) = without_kind(branch) {
         return Err(format!(

@@ -13,15 +13,18 @@ use crate::{
 /// A branch with those defaults that its kind can have.
 pub(crate) fn applied(branch: &Branch, defaults: Option<&Defaults>) -> Branch {
     let mut branch = branch.clone();
-    let Some(defaults) = defaults.filter(|_| !branch.wait) else { return branch };
+    let Some(defaults) = defaults else { return branch };
     let over = |own: Option<Retry>, default: Option<Retry>| {
         default.map(|default| own.unwrap_or_default().over(default)).or(own)
     };
-    if kind(&branch) != BranchKind::Prepare || branch.attempt.is_some() {
-        branch.retry = over(branch.retry, defaults.retry);
-    }
     if branch.undo.is_some() || branch.cancel.is_some() {
         branch.undo_retry = over(branch.undo_retry, defaults.undo_retry);
+    }
+    if branch.wait {
+        return branch;
+    }
+    if kind(&branch) != BranchKind::Prepare || branch.attempt.is_some() {
+        branch.retry = over(branch.retry, defaults.retry);
     }
     if let Some(default) = defaults.responses.as_ref().filter(|_| calls_service(&branch)) {
         let has_poll = branch.poll.is_some();

@@ -58,6 +58,7 @@ pub fn is_plain(branch: &Branch) -> bool {
         && branch.signals.is_none()
         && branch.accept.is_none()
         && branch.unused.is_none()
+        && branch.id.is_none()
         && branch.for_each.is_none()
         && branch.at_once.is_none()
         && branch.on_refusal.is_none()
@@ -104,15 +105,20 @@ pub fn check_branch(branch: &Branch) -> Result<(), Fault> {
     step(branch)?;
     items::check(branch)?;
     fallbacks::check(branch)?;
-    responses::check(branch)?;
+    match signals::undo_of(branch) {
+        // The wait itself calls nothing.
+        Some(_) => responses::check(&Branch { undo: None, ..branch.clone() })?,
+        None => responses::check(branch)?,
+    }
     times(branch)?;
     require(branch)?;
     conditions::of(branch).try_for_each(|compiled| compiled.map(drop))
 }
 
 fn no_work(branch: &Branch) -> Result<(), Fault> {
+    let has_undo = branch.undo.is_some();
     let work = first_of(&[
-        ("resource", !branch.resource.is_empty()),
+        ("resource", !branch.resource.is_empty() && !has_undo),
         ("sql", branch.sql.is_some()),
         ("keys", branch.keys.is_some()),
         ("events", branch.events.is_some()),
@@ -125,11 +131,11 @@ fn no_work(branch: &Branch) -> Result<(), Fault> {
         ("lock_timeout", branch.lock_timeout_ms.is_some()),
         ("message", branch.message.is_some()),
         ("retry", branch.retry.is_some()),
-        ("undo_retry", branch.undo_retry.is_some()),
+        ("undo_retry", branch.undo_retry.is_some() && !has_undo),
         ("absent_is_undone", branch.absent_is_undone),
         ("order_key", branch.order_key.is_some()),
     ]);
-    match work.or_else(|| calls(branch).map(|(field, _)| field).next()) {
+    match work.or_else(|| calls(branch).map(|(field, _)| field).find(|it| *it != "undo")) {
         None => Ok(()),
         Some(field) => {
             let cure = format!("Leave `{field}` out, and do the work in a branch of its own.");
@@ -144,6 +150,8 @@ fn wait(branch: &Branch) -> Result<(), Fault> {
         let of_signal = [
             ("accept", branch.accept.is_some()),
             ("unused", branch.unused.is_some()),
+            ("id", branch.id.is_some()),
+            ("undo", branch.undo.is_some()),
             ("within", branch.within_ms.is_some()),
             ("on_timeout", branch.on_timeout.is_some()),
         ];
@@ -179,6 +187,7 @@ fn no_wait(branch: &Branch) -> Result<(), Fault> {
         ("signals", branch.signals.is_some()),
         ("accept", branch.accept.is_some()),
         ("unused", branch.unused.is_some()),
+        ("id", branch.id.is_some()),
         ("within", branch.within_ms.is_some()),
         ("on_timeout", branch.on_timeout.is_some()),
         ("delay", is_early && branch.delay_ms.is_some()),

@@ -1,18 +1,22 @@
-//! The signals of waits: their checks, and which of them a wait accepts.
+//! The signals of waits: their checks, which of them a wait accepts, and what undoes them.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
 
-use handfast_wire::{Branch, template::Name};
+use handfast_wire::{Branch, BranchKind, template::Name};
 
-use crate::{Expression, Fault, Order, check::is_name, quoted};
+use crate::{Expression, Fault, Order, check::is_name, check_branch, quoted, template};
 
 /// The most signals of a wait.
 const SIGNALS_MAX: usize = 16;
-/// What `accept` can read besides the input.
-const SIGNAL: &str = "signal";
-const DATA: &str = "data";
+/// What `accept` and `id` can read besides the input: the signal's name.
+pub const SIGNAL: &str = "signal";
+/// The same for its data.
+pub const DATA: &str = "data";
 
-/// Checks the names of a wait's signals, and its `accept`.
+/// Checks the names of a wait's signals, its `accept`, its `id` and its `undo`.
 pub(crate) fn check(branch: &Branch) -> Result<(), Fault> {
     let wrong = |detail: &str, cure: &str| Err(Fault::new("bad_wait", branch, detail, cure));
     let names = branch.signal_names();
@@ -36,8 +40,24 @@ pub(crate) fn check(branch: &Branch) -> Result<(), Fault> {
             return wrong(&format!("`signals` has {name:?} twice"), "Leave one out.");
         }
     }
-    let Some(accept) = &branch.accept else { return Ok(()) };
-    let checked = Expression::compile(accept).and_then(|expression| {
+    if let Some(accept) = &branch.accept {
+        let cure = "Write an expression in CEL, such as `data.status == 'paid'`.";
+        check_expression(branch, ("accept", accept), Expression::compile(accept), cure)?;
+    }
+    if let Some(id) = &branch.id {
+        let cure = "Write an expression in CEL, such as `data.charge`.";
+        check_expression(branch, ("id", id), Expression::compile_value(id), cure)?;
+    }
+    check_undo(branch)
+}
+
+fn check_expression(
+    branch: &Branch,
+    (field, text): (&str, &str),
+    compiled: Result<Arc<Expression>, String>,
+    cure: &str,
+) -> Result<(), Fault> {
+    let checked = compiled.and_then(|expression| {
         let mut roots = expression.reads().iter().map(|read| &*read.root);
         let is_known = roots.all(|root| [SIGNAL, DATA, Name::INPUT].contains(&root));
         match is_known && !expression.is_about_steps() {
@@ -46,9 +66,43 @@ pub(crate) fn check(branch: &Branch) -> Result<(), Fault> {
         }
     });
     checked.map_err(|why| {
-        let detail = format!("`accept`, {:?}, {why}", quoted(accept));
-        let cure = "Write an expression in CEL, such as `data.status == 'paid'`.";
-        Fault::new("bad_expression", branch, detail, cure)
+        Fault::new("bad_expression", branch, format!("`{field}`, {:?}, {why}", quoted(text)), cure)
+    })
+}
+
+fn check_undo(wait: &Branch) -> Result<(), Fault> {
+    let Some(delivery) = undo_of(wait) else { return Ok(()) };
+    let wrong = |detail: &str, cure: &str| Err(Fault::new("bad_wait", wait, detail, cure));
+    if wait.id.is_none() {
+        let cure = "Name the field that tells two signals apart, such as `id: data.charge`.";
+        return wrong("it has an `undo`, but no `id`, so a repeat could be undone again", cure);
+    }
+    if wait.resource.is_empty() {
+        return wrong("it has an `undo`, but no `resource`", "Name the resource that gets it.");
+    }
+    let uses = template::uses_in_definition(&delivery).unwrap_or_default();
+    let is_known = |root| [Name::INPUT, template::GID, &wait.name].contains(&root);
+    if let Some(other) = uses.iter().find(|used| !is_known(used.name.root)) {
+        let detail =
+            format!("`undo` uses {{{{{}}}}}, but a signal can come before that", other.name);
+        return wrong(&detail, "Use the input, the gid, and the wait's own output.");
+    }
+    check_branch(&delivery)
+}
+
+/// The delivery that makes the `undo` of a wait. It is no compensation, because no call has come
+/// before it, and a barrier would skip it as one.
+pub fn undo_of(wait: &Branch) -> Option<Branch> {
+    let mut call = wait.undo.clone().filter(|_| wait.wait)?;
+    let message = call.message.take().map(|message| *message);
+    Some(Branch {
+        name: wait.name.clone(),
+        resource: wait.resource.clone(),
+        kind: Some(BranchKind::Deliver),
+        act: message.is_none().then_some(call),
+        message,
+        retry: wait.undo_retry,
+        ..Branch::default()
     })
 }
 
@@ -67,6 +121,9 @@ pub(crate) fn check_among(branches: &[Branch], order: &Order, index: usize) -> R
         let cure = match (order.is_before(at, index), order.is_before(index, at)) {
             (false, false) => "Let one of them come after the other.",
             _ if other.accept != branch.accept => "Give both the same `accept`.",
+            _ if other.id.as_ref().zip(branch.id.as_ref()).is_some_and(|(a, b)| a != b) => {
+                "Give both the same `id`."
+            }
             (true, _) if may_end_without(other) => continue,
             (_, true) if may_end_without(branch) => continue,
             _ => {

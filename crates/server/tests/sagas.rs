@@ -15,6 +15,7 @@ pub mod slots;
 mod starts;
 pub mod suspensions;
 mod unknown_fields;
+mod unused_signals;
 mod withdrawals;
 
 use std::{fs::Permissions, os::unix::fs::PermissionsExt, time::Duration};

@@ -4,6 +4,7 @@
 mod database;
 mod drain;
 mod mistake;
+mod outages;
 mod world;
 
 use handfast_sim::explore::Violation;

@@ -60,7 +60,7 @@ const DEADLINE: &str = "aborted: deadline";
 const CASES: &[Row] = &[
     ("a signal between two steps", &[STEP, SIGNAL, STEP], CRASHES,
         &["kept", "taken", "repeated", "too late", "aborted: wait_timeout",
-          "a timer outlives a crash"]),
+          "a timer outlives a crash", "a signal is handed over"]),
     ("a signal that need not come, and a deadline", &[OPTIONAL, STEP], CRASHES,
         &["a time is over", "too late", DEADLINE]),
     ("a signal until a fixed time, after another wait", &[SLEEP, maybe(SIGNAL), DELIVER], CRASH,

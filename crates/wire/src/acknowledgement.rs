@@ -16,12 +16,16 @@ pub struct Acknowledgement {
     /// Whether a repeat has other data than the first. The first counts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub differs: bool,
+    /// The gid of the transaction that undoes the signal or shows it to an operator, if the run
+    /// will not use it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unused_as: Option<String>,
 }
 
 impl Acknowledgement {
     /// The answer to a message that is no repeat with other data.
     pub fn new(gid: String, branch: String, status: AcknowledgementStatus) -> Self {
-        Self { gid, branch, status, differs: false }
+        Self { gid, branch, status, differs: false, unused_as: None }
     }
 }
 
@@ -37,6 +41,7 @@ pub enum AcknowledgementStatus {
     Kept,
     /// It had come before, and counts once.
     Repeated,
-    /// The wait's `accept` is false for this signal. It is not stored.
+    /// The run does not use this signal: the wait's `accept` is false, and it is not stored; or it
+    /// is undone, by the transaction `unused_as`.
     Ignored,
 }

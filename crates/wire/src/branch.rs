@@ -299,7 +299,26 @@ macro_rules! branch_methods {
                 self
             }
 
-            /// Drops a late or second signal from an outbox row, which would wait for an operator.
+            /// The expression in CEL that gives a signal's id, such as `data.charge`. Signals with
+            /// the same id are the same.
+            pub fn signal_id(mut self, expression: &str) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.id = Some(expression.into());
+                }
+                self
+            }
+
+            /// The call that is delivered once for each [id](Self::signal_id) of a signal that the
+            /// transaction will not use.
+            pub fn undo_signal(mut self, resource: &str, call: impl Into<$crate::Call>) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.resource = resource.into();
+                    branch.undo = Some(call.into());
+                }
+                self
+            }
+
+            /// Drops a signal that no wait takes, which would wait for an operator.
             pub fn drop_unused(mut self) -> Self {
                 if let Some(branch) = self.last_branch() {
                     branch.unused = Some($crate::Unused::Drop);

@@ -138,6 +138,9 @@ pub struct Concern {
     /// For `flow_blocked`: whether only the action of a run fails, and the flow reads on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub action_fails: bool,
+    /// For `unfit`: whether it is the resource's outbox table, in which rows stay.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_outbox: bool,
     /// How many transactions, requests, keys, runs or events it concerns; 1 for a resource, group,
     /// flow or projection as a whole.
     pub count: u64,
@@ -219,6 +222,7 @@ impl Concern {
             projection: None,
             error: error.into(),
             action_fails: false,
+            is_outbox: false,
             count,
             at_least: false,
             oldest_at_ms: None,

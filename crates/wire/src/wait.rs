@@ -106,7 +106,7 @@ pub enum OnTimeout {
     Continue,
 }
 
-/// What happens to a signal from an outbox row that its wait does not take.
+/// What happens to a signal that no wait takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(rename_all = "snake_case")]

@@ -110,6 +110,7 @@ fn title(concern: &Concern) -> String {
             format!("NO WORKER has {at}; calls waiting: {count}")
         }
         ConcernKind::Down => format!("DOWN: {at}"),
+        ConcernKind::Unfit if concern.is_outbox => format!("OUTBOX BLOCKED: {at}"),
         ConcernKind::Unfit => format!("CANNOT TAKE PART: {at}"),
         ConcernKind::Loss => format!("DATA WAS LOST; transactions held: {count}"),
         ConcernKind::UnknownKeys => format!("UNKNOWN idempotency keys: {count}"),

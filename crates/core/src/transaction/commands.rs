@@ -131,8 +131,8 @@ pub enum Command {
     Restart(Box<NextTry>),
     /// The same, unless the run was cancelled after it had aborted.
     RestartUnlessCancelled(Box<NextTry>),
-    /// Record that an aborted run of a saga is not wanted any more.
-    CancelAborted,
+    /// Record that a run which can abort no more is not wanted.
+    CancelLate,
     /// Move the deadline.
     Extend {
         /// By how much, in ms.
@@ -145,7 +145,7 @@ impl Command {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Commit | Self::CommitWith(_) => "commit",
-            Self::Abort | Self::AbortRetryable | Self::CancelAborted => "abort",
+            Self::Abort | Self::AbortRetryable | Self::CancelLate => "abort",
             Self::Retry { .. } => "retry",
             Self::Edit { .. } => "edit",
             Self::Resolve { .. } | Self::ResolveWithOutput { .. } => "resolve",
@@ -173,7 +173,7 @@ impl Command {
     pub fn branch(&self) -> Option<&str> {
         match self {
             Self::Commit | Self::CommitWith(_) | Self::Abort | Self::AbortRetryable => None,
-            Self::Signal { .. } | Self::Extend { .. } | Self::CancelAborted => None,
+            Self::Signal { .. } | Self::Extend { .. } | Self::CancelLate => None,
             Self::Restart(_) | Self::RestartUnlessCancelled(_) => None,
             Self::Retry { branch, .. } | Self::Rerun { branch } => branch.as_deref(),
             Self::Edit { branch, .. }
@@ -231,7 +231,7 @@ impl Transition<'_> {
             Command::RestartUnlessCancelled(next) => {
                 self.restart_unless_cancelled(request, next, reason);
             }
-            Command::CancelAborted => self.cancel_aborted_command(request, reason),
+            Command::CancelLate => self.late_cancel_command(request, reason),
             Command::Extend { by_ms } => self.extend_command(request, by_ms, reason),
         }
     }

@@ -110,6 +110,14 @@ pub enum Effect {
         /// Its order key.
         key: String,
     },
+    /// Give each [unused signal](super::Known::unused_signals) of a wait a transaction of its own,
+    /// unless it has one. Answered with `Acked`, when those are durable.
+    HandOver {
+        /// The id of the run.
+        run: RunId,
+        /// The wait.
+        branch: Index,
+    },
     /// The run is aborted: calls of its steps and reservations that have not left yet need not
     /// leave. They are answered with `Unsent`.
     Recall {

@@ -15,12 +15,13 @@
 //! * An [`inquiry`] is answered "abort" only when commit is impossible: never while votes are
 //!   awaited.
 //!
-//! [`ordered_queues`] derives the deliveries' positions in their queues, and [`late_results`]
-//! handles a worker's attempt that ends after its undo.
+//! [`ordered_queues`] derives the deliveries' positions in their queues, [`late_results`] handles a
+//! worker's attempt that ends after its undo, and [`unused_signals`] says what waits have to do.
 
 pub(super) mod inquiry;
 pub(super) mod late_results;
 pub(super) mod ordered_queues;
+pub(super) mod unused_signals;
 
 use alloc::{string::String, sync::Arc, vec::Vec};
 
@@ -84,6 +85,10 @@ impl<'a> Transition<'a> {
         let progress = self.progress_mut(known, branch);
         if !is_turn || progress.activity != Activity::Idle {
             return;
+        }
+        if known.is_wait(branch) {
+            progress.activity = Activity::Applying;
+            return self.out.effect(Effect::HandOver { run: known.run, branch });
         }
         if known.is_paused(branch) {
             progress.activity = Activity::Waiting;

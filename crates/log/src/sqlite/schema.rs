@@ -101,6 +101,9 @@ pub const MIGRATIONS: &[&str] = &[
     "
     -- A run may be queued, have a later deadline, or be cancelled after its abort.
 ",
+    "
+    -- A wait may have an undo, and a run may be cancelled after its commit.
+",
 ];
 
 /// Migrates the database at `file` through `migrations`, all of them or none; returns whether it

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{bulk::BulkOperation, scoped::ScopedApi};
 use crate::{
-    model::checks::Trace,
+    model::{checks::Trace, unused_signals::UnusedSignal},
     role::{HolderResponse, encode_response},
 };
 
@@ -61,6 +61,7 @@ pub(crate) enum ForwardedCommand {
     },
     Signal(wire::SendSignal),
     Reply(wire::SendReply),
+    Unused(Box<UnusedSignal>),
     Bulk {
         command: Box<BulkOperation>,
         scope: Scope,
@@ -121,6 +122,7 @@ impl ChangeTransaction {
                 encode_response(all.signal_sent_at(&gid, sent, &by).await)
             }
             ForwardedCommand::Reply(reply) => encode_response(all.reply(&gid, reply, &by).await),
+            ForwardedCommand::Unused(it) => encode_response(all.begin_unused_here(*it).await),
             ForwardedCommand::Bulk { command, scope } => encode_response(
                 command.give_one(ScopedApi { scope: &scope, ..all }, &gid, &by).await,
             ),

@@ -274,11 +274,12 @@ impl Api {
         trace: &Trace,
         on_sent: &(dyn Fn() + Sync),
     ) -> Result<wire::TransactionView, Problem> {
+        let keeps_signal = begin.terms.as_ref().is_some_and(|terms| terms.unused_signal.is_some());
         // Boxed, because every request holds this future, and few come there.
-        if begin.terms.as_ref().is_some_and(|terms| !terms.rules.is_empty()) {
+        if begin.terms.as_ref().is_some_and(|terms| !terms.rules.is_empty()) && !keeps_signal {
             Box::pin(self.check_waits(&begin)).await?;
         }
-        if !begin.keeps_outbox_row() {
+        if !begin.keeps_outbox_row() && !keeps_signal {
             self.resources.check_functions(&begin.branches)?;
         }
         let content_type_of = |name: &str| self.resources.find(name).ok()?.content_type();
@@ -339,7 +340,7 @@ impl Api {
     /// Refuses a new transaction whose times have passed, or that finds no room to wait.
     async fn check_waits(&self, begin: &Begin) -> Result<(), Problem> {
         let mut rules = begin.terms.iter().flat_map(|terms| &terms.rules).map(|(_, rules)| rules);
-        let checked = checks::check_times(begin, self.runs.now_ms());
+        let checked = checks::check_times(begin, begin.requested_ms);
         let checked = checked.and_then(|()| rules.try_for_each(|rules| self.check_room(rules)));
         let Err(refusal) = checked else { return Ok(()) };
         if self.runs.is_repeated(begin).await? { Ok(()) } else { Err(refusal) }

@@ -94,7 +94,7 @@ impl Api {
         if is_abort && shown.saga.is_some() {
             let had_aborted = shown.reason.as_ref().is_some_and(|it| it.code != CALLER_ABORT.name);
             if had_aborted && !self.runs.has_older_nodes() {
-                let command = Command::CancelAborted;
+                let command = Command::CancelLate;
                 shown = self.send_command(gid, command, (reason, by), detail, wait_ms).await?;
             }
             // This follows the machine's response, so it sees every restart that came before.

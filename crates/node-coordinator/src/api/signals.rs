@@ -8,6 +8,7 @@
 
 mod restarted;
 mod same_json;
+mod unused;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -34,7 +35,10 @@ use super::{
 };
 use crate::{
     execution::calls,
-    model::{Rejected, command_input, first_run_id, is_output_checked, is_over_before_turn, view},
+    model::{
+        Rejected, command_input, first_run_id, is_output_checked, is_over_before_turn,
+        unused_signals::SignalForRun, view,
+    },
     runs::ResponseDetail,
 };
 
@@ -107,13 +111,33 @@ impl ScopedApi<'_> {
             ));
         }
         self.api.runs.loss().check_signal(gid, known.as_ref())?;
-        if known.is_some_and(|known| misses_its_wait(&known, &signal.name, now_ms)) {
-            return Err(Problem::new(&codes::TOO_LATE, Late::TimedOut.to_string()));
+        let name = &*signal.name;
+        if let Some(known) = &known
+            && let signal = SignalForRun::new((gid, known), name, &data)?
+            && let Some(receipt) = self.receipt_if_undone(gid, &signal).await?
+        {
+            return Ok(receipt);
         }
-        let command =
-            Command::Signal { name: signal.name.clone(), data: Proof(data.clone()), now_ms };
-        let receipt = self.send_for_receipt(gid, command, ("", by)).await?;
-        self.compare_repeat(receipt, &data, data_of_signal).await
+        let command = Command::Signal { name: name.into(), data: Proof(data.clone()), now_ms };
+        let answer = match known.is_some_and(|known| misses_its_wait(&known, name, now_ms)) {
+            true => Some(Answer::TooLate(Late::TimedOut)),
+            false => self.send_command(gid, command.clone(), ("", by)).await?,
+        };
+        let response = match self.respond(gid, &command, answer.clone()) {
+            Ok(receipt) => Ok(self.compare_repeat(receipt, &data, data_of_signal).await?),
+            refusal => refusal,
+        };
+        let is_unrecorded = |answer: &Answer| {
+            matches!(answer, Answer::TooLate(_)) || response.as_ref().is_ok_and(|it| it.differs)
+        };
+        let Some(answer) = answer.filter(is_unrecorded) else { return response };
+        // The signal that counts may have come since the first look.
+        let known = self.api.runs.known(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
+        if known.next_try().is_some() {
+            return Err(Problem::new(&codes::TOO_LATE, Late::Aborted.to_string()));
+        }
+        let unused = Box::pin(self.receipt_if_unused((gid, &known), (name, &data), &answer));
+        unused.await?.map_or(response, Ok)
     }
 
     /// The machine compares the data of a repeat as text. This compares them as JSON, with those
@@ -234,6 +258,22 @@ impl ScopedApi<'_> {
             }
             sleep(CANCEL_ASKS_EVERY).await;
         }
+    }
+
+    /// Notes in a run's history that a cancellation could not abort it any more.
+    ///
+    /// # Errors
+    /// It may not be noted.
+    pub async fn note_late_cancellation(
+        self,
+        gid: &str,
+        (reason, by): (&str, &str),
+    ) -> Result<(), Problem> {
+        if self.api.runs.takes_new_records() {
+            let answer = self.send_command(gid, Command::CancelLate, (reason, by)).await?;
+            answer.ok_or(Rejected::Busy)?;
+        }
+        Ok(())
     }
 
     /// The time against which timeouts are judged. It is 0 for a transaction that is on hold after

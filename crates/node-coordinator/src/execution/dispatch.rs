@@ -175,6 +175,7 @@ impl Turn<'_> {
             Effect::KeepPlace { run, branch, resource, key } => {
                 self.execution.reserve_in_order(&resource, &key, &gid, (run, branch));
             }
+            Effect::HandOver { run, branch } => self.execution.hand_over_signals(gid, run, branch),
             Effect::Send { to, message } => self.execution.tell(to, message),
         }
     }

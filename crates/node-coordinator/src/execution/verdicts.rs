@@ -92,8 +92,9 @@ impl Check {
         }
     }
 
-    /// An `until` that has passed does not matter if the wait's signal came before it. The time of
-    /// a signal is that of its entry in the log.
+    /// An `until` that has passed does not matter if the wait's signal came before it. A time from
+    /// the input was checked when the signal was sent. For any other, the signal's time is that of
+    /// its entry in the log.
     async fn with_kept_signal(&self, execution: &Execution, verdict: Verdict) -> Verdict {
         let has_signal = self.filling.rules(self.branch).is_some_and(|it| it.signal.is_some());
         let (now_ms, until_ms) = match verdict {
@@ -103,10 +104,12 @@ impl Check {
             other => return other,
         };
         let entries = self.entries(execution).await;
-        let is_in_time = entries.iter().filter(|entry| entry.at_ms < until_ms).any(|entry| {
-            let record = serde_json::from_str(&entry.body);
-            matches!(record, Ok(Record::Signalled { branch, .. }) if branch == self.branch)
-        });
+        let was_checked = self.filling.has_time_from_input(self.branch);
+        let is_in_time =
+            entries.iter().filter(|it| was_checked || it.at_ms < until_ms).any(|entry| {
+                let record = serde_json::from_str(&entry.body);
+                matches!(record, Ok(Record::Signalled { branch, .. }) if branch == self.branch)
+            });
         Verdict::Go { now_ms, until_ms: (!is_in_time).then_some(until_ms) }
     }
 

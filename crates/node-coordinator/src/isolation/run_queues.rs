@@ -19,6 +19,7 @@ use std::{
 };
 
 use handfast_core::{
+    key_line::PlacedRun,
     plan::QueueTerms,
     share::Blocks,
     transaction::{Input, Known, Transaction},
@@ -113,6 +114,11 @@ impl Isolation {
     /// Whether runs may be queued. A node of 0.5.0 could not read them.
     pub(crate) fn may_queue_runs(&self) -> bool {
         !self.runs.has_older_nodes()
+    }
+
+    /// Whether a run is from before this start, so that a table may have its cancellation unread.
+    fn awaits_outboxes(&self, run: &PlacedRun) -> bool {
+        self.runs.may_have_unread_rows_since(run.place / 1_000)
     }
 
     /// Whether runs are queued here for the locks of this one.

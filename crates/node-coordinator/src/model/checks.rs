@@ -169,6 +169,7 @@ impl Rules {
             fingerprint,
             wait_ms,
             locks,
+            requested_ms: now_ms,
         })
     }
 
@@ -245,9 +246,8 @@ impl Rules {
                 plan::check_calls(branch, &planned.work, input, &[])?;
                 Ok(planned)
             };
-            let (name, resource) = (branch.name.clone(), branch.resource.clone());
-            let planned = checked().map_err(|problem: Problem| problem.branch(&name))?;
-            Ok(Branch { name, resource, planned })
+            let planned = checked().map_err(|problem: Problem| problem.branch(&branch.name))?;
+            Ok(Branch { name: branch.name.clone(), resource: called_resource(branch), planned })
         });
         each.collect()
     }
@@ -256,6 +256,10 @@ impl Rules {
     fn work(&self, gid: &str, branch: &wire::Branch, now_ms: u64) -> Result<Work, Problem> {
         handfast_saga::check_branch(branch).map_err(rules::problem)?;
         if branch.wait {
+            if let Some(delivery) = handfast_saga::signals::undo_of(branch) {
+                self.work(gid, &delivery, now_ms)?;
+                retry::patience(&delivery, false)?;
+            }
             return Ok(Planned::wait().work);
         }
         let Some(&speaks) = self.resources.get(&branch.resource) else {
@@ -349,6 +353,11 @@ impl Rules {
         let name = shortened_name(name);
         Err(Problem::new(&codes::BAD_NAME, format!("{what} cannot be {name:?}: {problem}")))
     }
+}
+
+/// A wait calls none: its `undo` is made by another transaction.
+fn called_resource(branch: &wire::Branch) -> String {
+    if branch.wait { String::new() } else { branch.resource.clone() }
 }
 
 /// Shortens a name for an error message, so that the message has room for the cause.

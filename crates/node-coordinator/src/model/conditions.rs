@@ -123,6 +123,14 @@ pub(super) fn filled_time_ms(template: &str, value: &str) -> Result<u64, String>
     })
 }
 
+impl Filling {
+    /// Whether the `until` of a branch is known from the beginning.
+    pub(crate) fn has_time_from_input(&self, branch: Index) -> bool {
+        matches!(self.rules(branch).and_then(|it| it.time.as_ref()), Some(Time::Until(time))
+            if placeholders(time).flat_map(Placeholder::roots).all(|root| root == Name::INPUT))
+    }
+}
+
 fn uses_input(template: &str) -> bool {
     placeholders(template).flat_map(Placeholder::roots).any(|root| root == Name::INPUT)
 }

@@ -463,7 +463,7 @@ impl Filling {
         let is_act = matches!(verb, Verb::Do | Verb::Try);
         let is_repeated = self.is_repeated || !is_act && branch.run.epoch < epoch;
         let mut call = ServiceCall {
-            gid: gid.into(),
+            gid: self.plan.terms.gid_in_calls(gid).into(),
             branch,
             verb,
             attempt: self.attempt,

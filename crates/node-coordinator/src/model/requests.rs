@@ -42,6 +42,8 @@ pub struct Begin {
     pub wait_ms: u64,
     /// The locks that it holds until it has ended.
     pub locks: WantedLocks,
+    /// When it was requested, in ms since 1970. Its times must not have passed by then.
+    pub requested_ms: u64,
 }
 
 /// Locks for a transaction.

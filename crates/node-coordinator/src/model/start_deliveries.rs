@@ -39,6 +39,9 @@ use super::{
 
 /// The method of the call that carries out the request of an outbox row.
 pub const OUTBOX: &str = "OUTBOX";
+/// The method of the call that shows an unused signal to an operator. It is always stuck, with its
+/// body as the reason.
+pub(crate) const SIGNAL: &str = "SIGNAL";
 /// The header with the [`StartTerms`]. They are JSON in hexadecimal, which is never a template.
 const TERMS: &str = "start-terms";
 /// The beginning of the order key that a start gets from the locks of its run.

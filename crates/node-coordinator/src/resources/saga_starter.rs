@@ -26,7 +26,7 @@ use handfast_participants::{
 use crate::model::{
     Begin,
     checks::Trace,
-    start_deliveries::{OUTBOX, SagaStart, StartTerms},
+    start_deliveries::{OUTBOX, SIGNAL, SagaStart, StartTerms},
 };
 
 const ONLY_STARTS: &str = "this resource only starts sagas";
@@ -67,6 +67,13 @@ pub trait SagaStarter: Send + Sync {
         &'a self,
         gid: &'a str,
         body: &'a str,
+    ) -> BoxFuture<'a, Result<(), Problem>>;
+
+    /// Returns when each unused signal of this wait has a transaction in the log.
+    fn hand_over_signals<'a>(
+        &'a self,
+        gid: &'a str,
+        wait: Index,
     ) -> BoxFuture<'a, Result<(), Problem>>;
 }
 
@@ -152,6 +159,9 @@ impl Participant for Starts {
 
     fn call(&self, call: ServiceCall) -> Pending<'_, Reply> {
         Box::pin(async move {
+            if call.call.method == SIGNAL {
+                return Reply::Broken(serde_json::from_str(&call.call.body).unwrap_or_default());
+            }
             if ![handfast_saga::START, OUTBOX].contains(&&*call.call.method) {
                 return Reply::Broken(ONLY_STARTS.into());
             }

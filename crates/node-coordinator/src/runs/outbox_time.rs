@@ -46,6 +46,11 @@ impl Runs {
         *self.outboxes_read_to_ms.lock()
     }
 
+    /// Whether this time is before the node's start, and the tables were not read since then.
+    pub(crate) fn may_have_unread_rows_since(&self, at_ms: u64) -> bool {
+        at_ms < self.opened_ms && self.outboxes_read_to_ms() < self.opened_ms
+    }
+
     pub(crate) fn note_outboxes_read(&self, to_ms: u64) {
         let mut read_to_ms = self.outboxes_read_to_ms.lock();
         if to_ms > *read_to_ms {
@@ -70,7 +75,7 @@ impl Runs {
         self.role.ownership().until_active().await;
         let began_ms = self.now_ms();
         loop {
-            if self.driver.waits_for_reads() {
+            if self.driver.waits_for_reads() || self.may_have_unread_rows_since(0) {
                 self.ask_owner().await;
             }
             self.end_long_holds(began_ms);

@@ -150,12 +150,13 @@ impl Outboxes {
         self.tables.iter().map(|outbox| outbox.status()).collect()
     }
 
-    /// Whether rows stay in a table until somebody acts.
-    pub(crate) fn need_a_person(&self) -> bool {
-        self.tables.iter().any(|outbox| {
+    /// The tables in which rows stay until somebody acts.
+    pub(crate) fn blocked(&self) -> impl Iterator<Item = OutboxStatus> {
+        let is_blocked = |outbox: &&Arc<Outbox>| {
             let state = outbox.state.lock();
             state.is_misconfigured || state.set_aside.is_some()
-        })
+        };
+        self.tables.iter().filter(is_blocked).map(|outbox| outbox.status())
     }
 
     /// Checks the table of a resource; `None` if it has none.

@@ -202,11 +202,13 @@ impl Shared {
         // Reloads have metrics of their own, which a standby has too.
         unchecked.extend(self.last_reload.lock().line());
         let outboxes = if scope.is_all() { self.outboxes.statuses() } else { Vec::new() };
-        unchecked.extend(outboxes.iter().filter_map(outboxes::trouble_line));
-        *verdict = match scope.is_all() && self.outboxes.need_a_person() {
-            true => wire::Verdict::Act,
-            false => concerns::verdict(concerns, unchecked),
+        let is_concern = |status: &&wire::outbox::OutboxStatus| {
+            concerns.iter().any(|it| it.is_outbox && it.resource.as_ref() == Some(&status.resource))
         };
+        unchecked.extend(
+            outboxes.iter().filter(|it| !is_concern(it)).filter_map(outboxes::trouble_line),
+        );
+        *verdict = concerns::verdict(concerns, unchecked);
         *concerns_omitted = concerns::keep_worst(concerns);
         for concern in concerns.iter_mut().filter(|it| it.kind == ConcernKind::ParkedKeys) {
             self.add_parked(concern).await;
@@ -252,6 +254,8 @@ impl Shared {
         concerns.extend(concerns::of_damaged(damaged, damaged_gids, scope));
         concerns.extend(concerns::of_overload(refused).filter(|_| scope.is_all()));
         concerns.extend(self.of_loss(scope));
+        let blocked = self.outboxes.blocked().filter(|_| scope.is_all());
+        concerns.extend(blocked.filter_map(|status| outboxes::concern(status, at_ms)));
         unchecked.extend(self.flows.is_loading().then(|| "flows: their runs are loading".into()));
         concerns.extend(self.flows.within(scope).concerns());
         match self.unknown_keys.get(scope).await {

@@ -41,8 +41,8 @@ pub struct Start {
     /// The gid, input, version and labels, and when the caller wants its response.
     pub(crate) request: wire::RunRequest,
     pub(crate) origin: StartOrigin,
-    /// Whether the commit is that of a row in an outbox table.
-    pub(crate) is_from_outbox: bool,
+    /// When its row was written, if it comes from an outbox table.
+    pub(crate) row_written_ms: Option<u64>,
     /// That of its row among those that are stored at once.
     pub(crate) turn: Option<Arc<RowTurn>>,
     /// The caller's trace, in which the run's spans are. By default the run begins its own.
@@ -81,7 +81,7 @@ impl Start {
             saga: saga.into(),
             request,
             origin: StartOrigin::Request,
-            is_from_outbox: false,
+            row_written_ms: None,
             turn: None,
             trace: Trace::default(),
             scope: Scope::ALL,

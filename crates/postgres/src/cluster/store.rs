@@ -344,10 +344,10 @@ impl Store {
 fn announce(database: &Database, link: &mut Link, me: &Member) -> Result<(), Trouble> {
     let [name, address, version] = me.bytes();
     let args = [arg(&name), arg(&address), arg(&version), arg(&schema::ANNOUNCED_FORMAT)];
-    let sql = "SELECT {s}.announce($1, $2, $3, $4), EXISTS (SELECT FROM {s}.node \
-        WHERE name <> $1 AND format_max < $4 AND seen_at > now() - interval '30 s')";
+    let sql = "SELECT {s}.announce($1, $2, $3, $4), least($4, (SELECT min(format_max) \
+        FROM {s}.node WHERE name <> $1 AND seen_at > now() - interval '30 s'))";
     let rows = link.query(sql, &args, Wait::up_to(2 * ANNOUNCE_EVERY))?;
-    database.set_older_nodes(rows.iter().any(|row| row.get(1)));
+    rows.iter().for_each(|row| database.set_oldest_node_format(row.get(1)));
     Ok(())
 }
 

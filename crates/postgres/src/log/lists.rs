@@ -132,7 +132,11 @@ impl LogReader for Lists {
     }
 
     fn has_older_nodes(&self) -> bool {
-        self.reader.tenure().database().has_older_nodes()
+        self.reader.tenure().database().oldest_node_format() < crate::schema::QUEUES_FORMAT
+    }
+
+    fn takes_new_records(&self) -> bool {
+        self.reader.tenure().database().oldest_node_format() >= crate::schema::ANNOUNCED_FORMAT
     }
 
     fn list_labelled(&self, query: &ListQuery, words: &[String]) -> Result<Page, LogError> {

@@ -294,6 +294,7 @@ impl Check {
     fn release(&self, state: &mut State, effects: &[Effect]) {
         let (node, mut unmade) = (self.nodes.borrow().get(state.node), Vec::new());
         let is_polled = |at| node.saved.known.as_ref().is_some_and(|it| it.polling(at).is_some());
+        let mut handed_over = Vec::new();
         for effect in effects {
             let (branch, op, context) = match effect {
                 Effect::Call { branch, verb: Verb::Undo, context, .. }
@@ -318,6 +319,10 @@ impl Check {
                 Effect::Call { branch, context, .. } => (*branch, Op::Do, Some(context)),
                 Effect::Prepare { branch, context, .. } => (*branch, Op::Do, context.as_ref()),
                 Effect::Commit { branch, .. } => (*branch, Op::Commit, None),
+                Effect::HandOver { branch, .. } => {
+                    handed_over.push(*branch);
+                    continue;
+                }
                 other => {
                     self.keep(state, other);
                     continue;
@@ -334,6 +339,10 @@ impl Check {
             }
             _ => !node.is_finished(),
         });
+        for branch in handed_over {
+            self.hands_over(state, branch);
+            self.input(state, Input::Acked { run: RUN, branch, ack: Ack::Finished, took_ms: 0 });
+        }
         for branch in unmade {
             state.seen[usize::from(branch)].lacks_output = true;
             let ack = Ack::Broken(String::new());

@@ -275,6 +275,13 @@ impl Check {
         state.require(!has_moved, FIXED, at, "its timer is armed for a later time");
     }
 
+    /// A wait hands over a signal that the run has not used.
+    pub(super) fn hands_over(&self, state: &mut State, at: Index) {
+        let is_decided = self.nodes.borrow().get(state.node).decision().is_some();
+        state.require(is_decided, DURABLE, at, "its signal is handed over");
+        self.reach("a signal is handed over");
+    }
+
     /// A call leaves.
     pub(super) fn called(&self, state: &mut State, at: Index, op: Op, with: Option<&CallContext>) {
         let (part, node) = (self.part(at), self.nodes.borrow().get(state.node));

@@ -284,7 +284,7 @@ impl Node {
             // Calls have left already, and these databases lose nothing.
             Effect::Alarm { .. } | Effect::Recall { .. } | Effect::Rerun { .. } => return,
             Effect::KeepPlace { .. } => unreachable!("ordered deliveries have their own model"),
-            Effect::Check { .. } | Effect::CallItem { .. } => {
+            Effect::Check { .. } | Effect::CallItem { .. } | Effect::HandOver { .. } => {
                 unreachable!("branches with rules have their own model")
             }
         };

@@ -19,7 +19,7 @@ pub(crate) enum WrittenKind {
     Step,
     /// Is done after the decision to commit, and repeated until it succeeds.
     Deliver,
-    /// Waits for a time or a signal before the decision. It has no resource.
+    /// Waits for a time or a signal before the decision.
     Wait,
 }
 
@@ -59,7 +59,7 @@ macro_rules! branch {
         pub struct Branch {
             /// The name of the branch, unique in the transaction.
             pub name: String,
-            /// The name of the configured resource; empty for a wait.
+            /// The name of the configured resource; empty for a wait without `undo`.
             pub resource: String,
             /// What the branch does before and after the decision; `prepare` if absent. A wait is a
             /// step.
@@ -87,7 +87,7 @@ macro_rules! branch {
         pub(crate) struct Read {
             /// The name of the branch, unique in the transaction.
             name: String,
-            /// The name of the configured resource. Every branch but a wait needs one.
+            /// The name of the configured resource. A wait needs one only for its `undo`.
             #[serde(default, deserialize_with = "text")]
             #[cfg_attr(feature = "openapi", schema(nullable = false))]
             resource: Option<String>,
@@ -251,7 +251,8 @@ branch! {
     /// The call or the statements of a step or delivery.
     #[serde(default, rename = "do", skip_serializing_if = "Option::is_none")]
     pub act: Option<Call>,
-    /// The call or the statements that undo the step if the transaction aborts.
+    /// The call or the statements that undo the step if the transaction aborts. A wait's `undo` is
+    /// delivered once for each signal that the transaction will not use.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub undo: Option<Call>,
     /// The call that makes a reservation (kind `prepare`).
@@ -359,8 +360,12 @@ branch! {
     /// it is false.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub accept: Option<String>,
-    /// What happens to a late or second signal from an outbox row. If absent, it waits for an
-    /// operator.
+    /// What happens to a signal that no wait takes, and that has no `undo`. If absent, it waits for
+    /// an operator, unless its sender gets an error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unused: Option<Unused>,
+    /// An expression in CEL over `signal`, `data` and `input` that gives a signal's id, such as
+    /// `data.charge`. Signals with the same id are the same. A wait with an `undo` needs it.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
 }

@@ -20,6 +20,9 @@ pub struct Receipt {
     /// Programs match on all variants of [`ReceiptStatus`], so `status` is then
     /// [`Repeated`](ReceiptStatus::Repeated), which has no effect either.
     pub ignored: bool,
+    /// The gid of the transaction that undoes the signal or shows it to an operator, if the run
+    /// will not use it.
+    pub unused_as: Option<String>,
 }
 
 /// What became of a signal, a reply or a cancellation.
@@ -35,7 +38,7 @@ pub enum ReceiptStatus {
 }
 
 impl From<Acknowledgement> for Receipt {
-    fn from(Acknowledgement { gid, branch, status, differs }: Acknowledgement) -> Self {
+    fn from(Acknowledgement { gid, branch, status, differs, unused_as }: Acknowledgement) -> Self {
         let ignored = status == AcknowledgementStatus::Ignored;
         let status = match status {
             AcknowledgementStatus::Taken => ReceiptStatus::Taken,
@@ -44,18 +47,18 @@ impl From<Acknowledgement> for Receipt {
                 ReceiptStatus::Repeated
             }
         };
-        Self { gid, branch, status, differs, ignored }
+        Self { gid, branch, status, differs, ignored, unused_as }
     }
 }
 
 impl From<Receipt> for Acknowledgement {
-    fn from(Receipt { gid, branch, status, differs, ignored }: Receipt) -> Self {
+    fn from(Receipt { gid, branch, status, differs, ignored, unused_as }: Receipt) -> Self {
         let status = match status {
             _ if ignored => AcknowledgementStatus::Ignored,
             ReceiptStatus::Taken => AcknowledgementStatus::Taken,
             ReceiptStatus::Kept => AcknowledgementStatus::Kept,
             ReceiptStatus::Repeated => AcknowledgementStatus::Repeated,
         };
-        Self { gid, branch, status, differs }
+        Self { gid, branch, status, differs, unused_as }
     }
 }

@@ -95,6 +95,7 @@ function Title({ concern }: { concern: Concern }) {
     const lag = kind === "group_behind" ? `, with a lag of ${count(concern.count)}` : "";
     return <a href={href("groups", group)}>{text + lag}</a>;
   }
+  if (concern.is_outbox) return <span>{`The outbox table of ${resource} is blocked`}</span>;
   return <span>{resource ? `${resource} ${says}` : says}</span>;
 }
 

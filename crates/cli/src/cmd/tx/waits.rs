@@ -85,7 +85,13 @@ fn tell(what: &str, answer: Result<Receipt, Error>, output: &Output) -> Result<E
         let whether = format!("the {what} has arrived");
         Failure::of_change(error, &whether, "repeat the command: it counts once")
     })?;
-    output.data(&receipt, |Receipt { gid, branch, status, differs, ignored }| {
+    output.data(&receipt, |Receipt { gid, branch, status, differs, ignored, unused_as }| {
+        if let Some(unused) = unused_as {
+            return format!(
+                "{gid}, branch {branch}: the run does not use the {what}: see `handfast tx show \
+                 {unused}`\n"
+            );
+        }
         let became = match status {
             _ if *ignored => "is ignored: the wait's `accept` is false for it",
             ReceiptStatus::Taken => "has taken effect",

@@ -129,14 +129,16 @@ impl Known {
 }
 
 impl Transition<'_> {
-    /// Records a cancellation if a restart could otherwise take the run for one that has failed.
-    pub(crate) fn cancel_aborted_command(&mut self, request: RequestId, reason: String) {
-        let has_failed = |known: &Known| match &known.decision {
+    /// Records a cancellation that could not abort the run any more, or without which a restart
+    /// would take the run for one that has failed.
+    pub(crate) fn late_cancel_command(&mut self, request: RequestId, reason: String) {
+        let is_late = |known: &Known| match &known.decision {
             Some(Decision::Abort(reason)) => reason.refusal.cause != Cause::Business,
-            _ => false,
+            Some(Decision::Commit) => known.plan.is_some(),
+            None => known.is_past_no_return(),
         };
         if self.known.is_some_and(|known| {
-            has_failed(known) && !known.is_cancelled() && known.next_try().is_none()
+            is_late(known) && !known.is_cancelled() && known.next_try().is_none()
         }) {
             self.out.force(Record::Cancelled { reason });
         }

@@ -81,7 +81,7 @@ impl Known {
             Record::Failed { failure } => has(&failure.branch).and(planned),
             Record::Restarted { .. } => self.check_restarted(),
             Record::Cancelled { .. } => {
-                require(self.is_aborted(), "the transaction is not aborted")
+                require(self.decision.is_some() || self.is_past_no_return(), "it can still abort")
             }
             Record::Extended { .. } => planned.and(undecided),
             Record::Queued | Record::LeftQueue { .. } => {

@@ -32,6 +32,8 @@ pub struct BranchHistory {
     pub(crate) timeouts: u32,
     /// The data of the signal that it has taken, or keeps until its turn.
     pub(crate) signal: Option<JsonText>,
+    /// The data of a kept signal that has turned out to be too late.
+    pub(crate) late_signal: Option<JsonText>,
     /// The replies to its do, and to its undo.
     pub(crate) replies: [CallReplies; 2],
     /// Its output, if that is not its proof.
@@ -442,7 +444,7 @@ impl BranchHistory {
             *fate = Fate::Open;
         }
         // A wait begins in spite of a kept signal only if that came too late.
-        self.signal = None;
+        self.late_signal = self.signal.take().or(self.late_signal.take());
         self.period = Some(period);
         self.round = self.round.wrapping_add(1);
     }

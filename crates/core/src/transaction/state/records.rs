@@ -334,7 +334,8 @@ records! {
             /// The reason, and who gave the command.
             reason: String,
         },
-        /// Somebody has asked to abort a run that had aborted already, and so wants no restart.
+        /// Somebody has asked to abort a run that could abort no more. If it has aborted, no
+        /// restart is wanted.
         Cancelled {
             /// The reason, and who gave the command.
             reason: String,

@@ -154,7 +154,12 @@ impl Known {
         protocol: Option<&Protocol>,
         plan: Option<&Arc<Plan>>,
     ) -> Self {
-        Self { protocol: protocol.cloned(), plan: plan.cloned(), ..Self::new(case, None) }
+        let mut known =
+            Self { protocol: protocol.cloned(), plan: plan.cloned(), ..Self::new(case, None) };
+        if let Some(signal) = plan.and_then(|plan| plan.terms.unused_signal.as_ref()) {
+            known.change_history(0, |history, _| history.signal = Some(signal.value.clone()));
+        }
+        known
     }
 
     /// The first word of the label, by which a run is found; see
@@ -202,6 +207,7 @@ impl Known {
         let Some(recorded) = self.branches.get(usize::from(branch)) else { return false };
         match self.kind(branch) {
             Kind::Prepare => recorded.vote.is_in_doubt(),
+            Kind::Step if self.is_wait(branch) => !self.unused_signals(branch).is_empty(),
             Kind::Step => {
                 let has_undo = self.plan.as_ref().is_some_and(|plan| plan.has_undo(branch));
                 aborts && has_undo && recorded.vote.is_in_doubt()

@@ -69,6 +69,21 @@ impl Known {
         }
     }
 
+    /// The name and the data in a [recorded value](Known::signal_value).
+    pub(crate) fn split_signal_value<'a>(
+        &'a self,
+        branch: Index,
+        value: &'a JsonText,
+    ) -> Option<(&'a str, &'a str)> {
+        let rules = self.rules(branch)?;
+        if rules.signals.is_empty() {
+            return Some((rules.signal.as_deref()?, &value.0));
+        }
+        rules.signals.iter().find_map(|name| {
+            Some((name.as_str(), value.0.strip_prefix(&signal_prefix(name))?.strip_suffix('}')?))
+        })
+    }
+
     /// Whether a [recorded value](Known::signal_value) comes from the signal with this name.
     fn is_value_of_signal(&self, branch: Index, name: &str, value: &JsonText) -> bool {
         self.rules(branch).is_none_or(|it| it.signals.is_empty())

@@ -139,15 +139,18 @@ impl Known {
             || *fate == Fate::Applied
             || live.activity(at) == Activity::Finished
             || self.items(at).is_some_and(|items| !items.has_unfinished());
+        // A wait only hands its signal over, so it must not be shown as undone.
+        let has_undo = self.is_affected(at) && !self.is_wait(at);
         match (kind, vote) {
             (Kind::Deliver, _) if self.is_aborted() != self.is_on_abort(at) => {
                 BranchState::NotDone(NotDone::NotBegun)
             }
+            (Kind::Step, _) if is_stuck && !is_over && self.is_wait(at) => BranchState::Stuck,
             (Kind::Prepare | Kind::Step, Voted::ReadOnly) => BranchState::ReadOnly,
             (Kind::Prepare | Kind::Step, Voted::No) => BranchState::NotDone(self.not_done(at)),
-            (Kind::Step, Voted::Yes) if !self.is_affected(at) => BranchState::Done,
+            (Kind::Step, Voted::Yes) if !has_undo => BranchState::Done,
             // It may be done, and has no undo.
-            (Kind::Step, Voted::Unknown) if !self.is_affected(at) => BranchState::InDoubt,
+            (Kind::Step, Voted::Unknown) if !has_undo => BranchState::InDoubt,
             (Kind::Step, _) if is_over => BranchState::Undone,
             _ if is_over => BranchState::Finished,
             _ if is_stuck => BranchState::Stuck,

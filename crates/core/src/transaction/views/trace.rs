@@ -430,6 +430,7 @@ impl Display for Effect {
             Self::ArmAt { timer, at_ms } => write!(f, "arm {timer} at {at_ms}"),
             Self::Reply { request, answer } => write!(f, "reply r{} {answer}", request.0),
             Self::KeepPlace { branch, key, .. } => write!(f, "keep place #{branch} in {key}"),
+            Self::HandOver { run, branch } => write!(f, "hand over {run} #{branch}"),
             Self::Recall { run } => write!(f, "recall {run}"),
             Self::Again { run, next } => write!(f, "again {run} as {next}"),
             Self::Close { run } => write!(f, "close {run}"),

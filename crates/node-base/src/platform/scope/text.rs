@@ -66,6 +66,9 @@ impl Scope {
         if self.is_all() {
             return Ok(());
         }
+        if let Some(delivery) = handfast_saga::signals::undo_of(branch) {
+            return self.check_branch_names(&delivery, locks_reads);
+        }
         let check = || {
             if !branch.resource.is_empty() {
                 self.check_resource("resource", &branch.resource)?;

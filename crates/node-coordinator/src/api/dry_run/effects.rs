@@ -71,6 +71,8 @@ impl PredictedEffect {
             Effect::Rerun { branch, resource, sql, .. } => {
                 to("rerun", branch, resource).detail(statement_count(&sql))
             }
+            Effect::HandOver { branch, .. } => to("hand over", branch, String::new())
+                .detail("its signal is undone, or shown to an operator".into()),
             Effect::Ask { resource, .. } => of_no_branch(step(api, CallKind::Ask.name(), resource)),
             Effect::Send { to, message } => {
                 let action = "inform".into();

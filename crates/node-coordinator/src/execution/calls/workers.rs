@@ -280,8 +280,8 @@ impl ReplyOnce<'_> {
         let timeout_ms = filling.function_timeout_ms(verb, index);
         let call = WorkerCall {
             lease: String::new(),
-            gid: gid.to_string(),
-            key: function_key(gid, &branch, sent.has_uuid_key),
+            key: function_key(&sent.gid, &branch, sent.has_uuid_key),
+            gid: sent.gid.to_string(),
             branch,
             saga: saga.into(),
             version,

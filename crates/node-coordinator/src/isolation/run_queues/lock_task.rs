@@ -69,7 +69,7 @@ impl Isolation {
     /// Whether no run stands before this one, here or at another node. After a loss, a run that may
     /// have begun in the lost time keeps its place until an operator lets it go on.
     async fn has_turn(&self, locks: &LockNames, first: &PlacedRun) -> Result<bool, Rejected> {
-        if self.runs.table().has_unread_queued_runs() {
+        if self.runs.table().has_unread_queued_runs() || self.awaits_outboxes(first) {
             return Err(Rejected::Busy);
         }
         let is_first = self.is_first_of_all_nodes(locks, first).await?;

@@ -155,10 +155,12 @@ impl Isolation {
         self.runs.driver().change(job).await?
     }
 
-    /// Fails if the first admitted run must wait for a stop or a move.
+    /// Fails if the first admitted run must wait for a stop, a move or the outbox tables.
     fn take_admitted(&self) -> Result<Vec<PlacedRun>, Rejected> {
         let queued = &mut *self.run_queues.queued.lock();
-        let may_begin = |run: &PlacedRun| !self.role.is_stopping() && self.role.takes_new(&run.gid);
+        let may_begin = |run: &PlacedRun| {
+            !self.role.is_stopping() && self.role.takes_new(&run.gid) && !self.awaits_outboxes(run)
+        };
         let mut runs = Vec::new();
         while runs.len() < BATCH_MAX
             && queued.admitted.first().is_some_and(may_begin)

@@ -130,8 +130,7 @@ impl Rules {
                 planned.work = before.work.clone();
             }
         }
-        let wire::Branch { name, resource, .. } = branch;
-        Ok(Branch { name, resource, planned })
+        Ok(Branch { resource: super::called_resource(&branch), name: branch.name, planned })
     }
 
     /// Checks whether this node can run the branches of a saga.

@@ -373,6 +373,7 @@ impl Rules {
             queue_key: None,
             is_from_outbox: false,
             parent: None,
+            unused_signal: None,
         })
     }
 

@@ -26,6 +26,8 @@ pub(super) fn new_rules(present: &Present, at: Index, edit: &wire::Branch) -> Op
         && (given.for_each.is_none() || old.for_each.is_some())
         && (!given.continues_on_refusal || old.continues_on_refusal)
         && (!given.drops_unused || old.drops_unused)
+        && (given.signal_id.is_none() || given.signal_id == old.signal_id)
+        && (given.signal_undo.is_none() || given.signal_undo == old.signal_undo)
         && (!given.on_abort || old.on_abort)
         && (!given.continues || old.continues)
         && (given.reply_within_ms.is_none() || given.reply_within_ms == old.reply_within_ms)

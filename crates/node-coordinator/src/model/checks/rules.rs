@@ -9,7 +9,7 @@ use handfast_core::{
     transaction::Index,
 };
 use handfast_node_base::problem::{Problem, codes};
-use handfast_saga::{Fault, check_until, foresee, is_plain};
+use handfast_saga::{Fault, check_until, foresee, is_plain, signals::undo_of};
 use handfast_wire::{self as wire, OnRefusal, OnTimeout, TransactionRequest, When};
 
 use crate::model::requests::Begin;
@@ -37,6 +37,8 @@ pub fn rules_of(branch: &wire::Branch) -> Option<Rules> {
         signals: branch.signals.clone().unwrap_or_default(),
         accepts: branch.accept.clone(),
         drops_unused: branch.unused.is_some(),
+        signal_id: branch.id.clone(),
+        signal_undo: undo_of(branch).map(|it| serde_json::to_string(&it).expect("text keys only")),
         continues_on_refusal: branch.continues_on_refusal(),
         on_abort: branch.is_on_abort(),
         for_each: branch.for_each.clone().map(|list| ForEach::new(list, at_once)),
@@ -65,6 +67,7 @@ pub(super) fn described(mut branch: wire::Branch, rules: Option<&Rules>) -> wire
         signals: Some(rules.signals).filter(|names| !names.is_empty()),
         accept: rules.accepts,
         unused: rules.drops_unused.then_some(wire::Unused::Drop),
+        id: rules.signal_id,
         on_refusal: rules.continues_on_refusal.then_some(OnRefusal::Continue),
         when: rules.on_abort.then_some(When::Aborted),
         at_once: rules.for_each.as_ref().map(|it| it.at_once.into()),

@@ -44,6 +44,8 @@ pub fn other_values(gid: &str, known: Option<&Known>) -> impl Iterator<Item = (S
         let response = recorded.cloned().or_else(skipped)?;
         Some((response_name(&branch.name), response))
     });
+    let gid =
+        known.and_then(|it| it.plan.as_ref()).map_or(gid, |plan| plan.terms.gid_in_calls(gid));
     let is_taken = branches().any(|(_, branch)| branch.name == GID);
     // A gid has no character that JSON escapes.
     let responses = responses.chain(known.into_iter().flat_map(super::fallbacks::values));

@@ -208,6 +208,10 @@ fn line_of_record(view: &wire::TransactionView, record: Record) -> Line {
             let (what, call) = done(view, branch);
             Line::of(what, name(branch), bounded(output.0)).after(call, tried)
         }
+        Record::Applied { branch, .. } if view.branches[usize::from(branch)].wait => {
+            let find = format!("see `handfast tx ls --label for={}`", view.gid);
+            Line::of("signal unused", name(branch), find)
+        }
         Record::Applied { branch, tried } => {
             let (what, call) = applied(view, branch);
             Line::of(what, name(branch), "").after(call, tried)
@@ -224,6 +228,9 @@ fn line_of_record(view: &wire::TransactionView, record: Record) -> Line {
         Record::Extended { by_ms, reason } => {
             let detail = format!("by {}: {reason}", handfast_saga::span(by_ms));
             Line::of("deadline moved", None, detail.trim_end_matches([':', ' ']))
+        }
+        Record::Cancelled { reason } if view.reason.is_none() => {
+            Line::of("cancellation too late", None, reason)
         }
         Record::Cancelled { reason } => Line::of("cancelled after its abort", None, reason),
         Record::Finished => Line::of("finished", None, ""),

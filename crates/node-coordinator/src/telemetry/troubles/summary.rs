@@ -76,6 +76,7 @@ impl Troubles {
         let concern =
             |(trouble, TroubleGroup { count, oldest, source }): (&Trouble, TroubleGroup)| {
                 wire::Concern {
+                    is_outbox: false,
                     kind: trouble.kind,
                     resource: trouble.resource(),
                     group: None,

@@ -168,10 +168,6 @@ impl Subscriber {
             let gid = runs.gid();
             let signal = wire::SendSignal { name: name.into(), data: message.data.clone() };
             let problem = match self.transactions.unscoped().signal(&gid, signal, &by).await {
-                Ok(receipt) if receipt.differs => {
-                    let why = format!("{gid} has had the signal `{name}` with other data");
-                    return Err(NotHandled::Failed(why));
-                }
                 Ok(it)
                     if matches!(
                         it.status,

@@ -142,10 +142,7 @@ pub(super) fn of_loss(wire::Loss { on_hold, held, until_ms, .. }: wire::Loss) ->
 /// Adds concerns that only the server knows of, and judges the overview again.
 pub fn add_concerns(overview: &mut wire::Overview, more: Vec<Concern>) {
     overview.concerns.extend(more);
-    // An outbox table can need a person without being a concern.
-    if overview.verdict != Verdict::Act {
-        overview.verdict = verdict(&overview.concerns, &overview.unchecked);
-    }
+    overview.verdict = verdict(&overview.concerns, &overview.unchecked);
     overview.concerns_omitted += keep_worst(&mut overview.concerns);
 }
 

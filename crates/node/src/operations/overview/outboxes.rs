@@ -2,12 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use handfast_wire::outbox::OutboxStatus;
+use handfast_wire::{Concern, ConcernKind, outbox::OutboxStatus};
 use prometheus_client::registry::Registry;
 
 use super::workers::{Metric, add_gauges};
 
-/// A line for `unchecked`. Released clients know all kinds of concerns, so this can be none.
+/// The concern of a table in which rows stay until somebody acts.
+pub(super) fn concern(status: OutboxStatus, now_ms: u64) -> Option<Concern> {
+    Some(Concern {
+        is_outbox: true,
+        oldest_at_ms: status.oldest_row_age_ms.map(|age_ms| now_ms.saturating_sub(age_ms)),
+        resource: Some(status.resource),
+        ..Concern::new(ConcernKind::Unfit, &status.trouble?, 1)
+    })
+}
+
+/// A line for `unchecked`, about a trouble that may pass.
 pub(super) fn trouble_line(status: &OutboxStatus) -> Option<String> {
     Some(format!("the outbox of `{}`: {}", status.resource, status.trouble.as_ref()?))
 }

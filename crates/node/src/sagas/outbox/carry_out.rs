@@ -43,6 +43,8 @@ pub(crate) type RowResult = Option<WithoutEffect>;
 pub(crate) enum WithoutEffect {
     /// A signal whose wait has `unused: drop`.
     Dropped,
+    /// A signal that has a transaction of its own.
+    Unused,
     /// A cancellation.
     TooLate,
 }
@@ -158,7 +160,7 @@ impl Definitions {
         let terms = self.terms(&row.saga, row.version, &scope, 1).await?;
         let mut start = Start::new(&row.saga, request);
         start.origin = StartOrigin::Commit(terms);
-        start.is_from_outbox = true;
+        start.row_written_ms = Some(origin.written_at_ms);
         start.turn = turn.cloned();
         start.scope = scope;
         start.marked_route = row.marked_route;
@@ -166,7 +168,7 @@ impl Definitions {
         self.start_durably(start).await
     }
 
-    /// A signal may be a payment, so one that its run does not use is an error.
+    /// A signal may be a payment, so a late one that nothing undoes is an error.
     async fn signal_for_row(
         &self,
         origin: &RowOrigin,
@@ -178,16 +180,13 @@ impl Definitions {
         let scope = origin.scope();
         let api = self.transactions.api_within(&scope);
         let cause = match api.signal_sent_at(&row.gid, sent, &sender(origin)).await {
-            Ok(receipt) if receipt.differs => "an earlier one with other data counts".into(),
+            Ok(receipt) if receipt.unused_as.is_some() => return Ok(Some(WithoutEffect::Unused)),
+            Ok(receipt) if receipt.differs => return Ok(Some(WithoutEffect::Dropped)),
             Err(late) if late.wire().code == codes::TOO_LATE.name => late.wire().detail.clone(),
             sent => return sent.map(|_| None),
         };
         let run = self.transactions.coordinator().api().stored_run(&row.gid).await?;
-        let is_dropped = run.and_then(|run| run.plan).is_some_and(|plan| {
-            let mut waits = plan.signals().filter(|(_, name)| *name == signal.name);
-            waits.any(|(at, _)| plan.rules(at).is_some_and(|rules| rules.drops_unused))
-        });
-        if is_dropped {
+        if run.is_some_and(|run| run.drops_unused(&signal.name)) {
             return Ok(Some(WithoutEffect::Dropped));
         }
         let detail = format!(
@@ -208,7 +207,7 @@ impl Definitions {
         let api = self.transactions.api_within(&scope);
         let mut reason = row.reason.clone().unwrap_or_default();
         reason.truncate(reason.floor_char_boundary(wire::limits::REASON_BYTES_MAX));
-        let abort = OperatorCommand::Abort(wire::Because { reason });
+        let abort = OperatorCommand::Abort(wire::Because { reason: reason.clone() });
         let refusal = match api.command(&row.gid, abort, &sender(origin)).await {
             Ok(run) if run.outcome == wire::Outcome::Aborted => return Ok(None),
             Ok(_) => Problem::new(&codes::UNKNOWN, format!("`{}` has not aborted yet", row.gid)),
@@ -239,6 +238,7 @@ impl Definitions {
                 cancelled => return cancelled.map(|_| None),
             }
         }
+        api.note_late_cancellation(&row.gid, (&reason, &sender(origin))).await?;
         tracing::info!(
             gid = row.gid,
             resource = origin.resource,

@@ -137,6 +137,7 @@ impl Definitions {
         let cause = match &row.because {
             KeptBecause::AwaitsSaga(saga) => (AWAITED_SAGA, Some(saga.clone())),
             KeptBecause::Done(Some(WithoutEffect::Dropped)) => ("result", Some("dropped".into())),
+            KeptBecause::Done(Some(WithoutEffect::Unused)) => ("result", Some("unused".into())),
             KeptBecause::Done(Some(WithoutEffect::TooLate)) => ("result", Some("too_late".into())),
             _ => ("result", None),
         };

@@ -99,6 +99,14 @@ impl<'a> Run<'a> {
                 self.note_call((branch, None), action, None, "done");
                 self.answer(0, Input::Acked { run, branch, ack: Ack::Finished, took_ms: 0 });
             }
+            Effect::HandOver { run, branch } => {
+                let result = match self.branch(branch).undo {
+                    Some(_) => "its signal is undone, by a transaction of its own",
+                    None => "its signal is unused, and waits for an operator",
+                };
+                self.note("undo", self.branch(branch).name.clone(), result.into());
+                self.answer(0, Input::Acked { run, branch, ack: Ack::Finished, took_ms: 0 });
+            }
             _ => {}
         }
     }

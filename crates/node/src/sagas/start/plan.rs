@@ -78,6 +78,7 @@ impl StartAtHolder<'_> {
         let mut begin =
             definitions.transactions.unscoped().plan_transaction(wanted, &start.trace, permit)?;
         begin.is_new = is_new;
+        begin.requested_ms = start.row_written_ms.unwrap_or(begin.requested_ms);
         // A run that a release with other defaults has begun must still be found by its repeat.
         let rules = definitions.transactions.rules();
         if let Some(Ok(as_sent)) =
@@ -120,7 +121,7 @@ impl StartAtHolder<'_> {
         if let Some(terms) = &mut begin.terms {
             terms.saga = Some(format!("{name}@{version}"));
             terms.has_starter = matches!(self.start.origin, StartOrigin::Message(_));
-            terms.is_from_outbox = self.start.is_from_outbox;
+            terms.is_from_outbox = self.start.row_written_ms.is_some();
             terms.parent = self.start.parent.as_deref().map(Box::from);
             terms.pausing_steps = pausing_steps(&saga.saga.definition);
             terms.pausing_at_faults = pausing_at_faults(&saga.saga.definition);

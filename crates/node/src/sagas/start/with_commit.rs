@@ -113,6 +113,14 @@ impl SagaStarter for Definitions {
     ) -> BoxFuture<'a, Result<(), Problem>> {
         Box::pin(self.carry_out_kept(gid, body))
     }
+
+    fn hand_over_signals<'a>(
+        &'a self,
+        gid: &'a str,
+        wait: Index,
+    ) -> BoxFuture<'a, Result<(), Problem>> {
+        Box::pin(self.transactions.unscoped().hand_over_signals(gid, wait))
+    }
 }
 
 impl Definitions {
@@ -177,7 +185,7 @@ impl Start {
             saga: start.saga.clone(),
             request,
             origin: StartOrigin::Commit(start.terms.clone()),
-            is_from_outbox: false,
+            row_written_ms: None,
             turn: None,
             trace,
             scope: start.terms.scope.clone(),

@@ -186,7 +186,9 @@ async fn a_check_names_a_missing_table_a_missing_right_and_another_owner() {
         let (world, _service) = shop.node(&[]).await;
         shop.insert(&[start("ann", "A1")]).await;
         has_trouble(&world, "belongs to the cluster `other`").await;
-        assert_eq!(world.get("/v1/overview").await.body["verdict"], "act");
+        let overview = world.get("/v1/overview").await.body;
+        assert_eq!(overview["verdict"], "act");
+        assert_eq!(overview["concerns"][0]["is_outbox"], true, "{overview}");
         assert_eq!(finding(&world).await, "outbox_of_other_cluster");
         assert_eq!(shop.rows().await, 1);
         shop.run("DELETE FROM handfast_outbox_owner").await;

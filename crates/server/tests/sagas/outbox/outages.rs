@@ -79,6 +79,40 @@ async fn a_payment_counts_by_its_rows_time_and_a_late_one_waits_for_an_operator(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn times_in_the_input_count_from_the_rows_and_a_late_payment_is_undone() {
+    let Some(mut shop) = Shop::new(SERVERS[0]).await else { return };
+    let (world, service) = shop.node(&[]).await;
+    let mut saga = booking();
+    saga["version"] = json!(2);
+    saga["branches"][1] = json!({ "name": "paid", "kind": "wait", "signal": "payment",
+        "until": "{{input.by}}", "id": "data.charge", "resource": "hall",
+        "undo": "POST /refund/{{paid.charge}}" });
+    // Its step must not end before the payments have reached the run.
+    saga["branches"][0] = json!({ "name": "hold", "kind": "wait", "signal": "go" });
+    assert_eq!(apply(&world, &saga).await.status, 200);
+    let by = (chrono::Utc::now() - chrono::TimeDelta::minutes(30)).to_rfc3339();
+    for (gid, charge, age_s) in [("paid", 1, 3_000), ("late", 2, 60)] {
+        let mut row = start(gid, gid);
+        row["input"]["by"] = json!(by);
+        shop.insert_aged(&row, 3_600).await;
+        shop.insert_aged(&payment(gid, charge), age_s).await;
+        shop.insert(&[json!({ "signal": "go", "gid": gid })]).await;
+    }
+    ends(&world, "paid", "committed").await;
+    ends(&world, "late", "aborted").await;
+    let refund = shows_rows(&world, "label=signal%3Dpayment", 1).await.remove(0);
+    ends(&world, refund.as_str().unwrap(), "committed").await;
+    assert!(service.calls().contains(&"POST /refund/2".into()), "{:?}", service.calls());
+
+    shop.insert(&[json!({ "cancel": "paid", "reason": "changed my mind" })]).await;
+    shows(&world, "paid", |run| {
+        run["timeline"].as_array().unwrap().iter().any(|it| it["what"] == "cancellation too late")
+    })
+    .await;
+    assert!(listed(&world, "state=stuck").await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_timeout_waits_for_an_unreadable_table_only_for_five_minutes() {
     let Some(mut shop) = Shop::new(SERVERS[0]).await else { return };
     let (world, _service) = shop.node(&[]).await;
@@ -111,7 +145,7 @@ async fn a_second_payment_waits_for_an_operator_unless_its_wait_drops_it() {
         .await;
     shop.is_drained().await;
     let second = shows_rows(&world, "state=stuck", 1).await.remove(0);
-    assert!(stuck(&world, &second).await.1.contains("other data"));
+    assert!(stuck(&world, &second).await.1.contains("an earlier one counts"));
 
     let mut saga = timed();
     saga["branches"][1]["unused"] = json!("drop");
