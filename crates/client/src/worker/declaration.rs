@@ -99,7 +99,7 @@ impl Declaration {
 
     /// Whether the branch at this index is a step that can be the first function of a run.
     pub fn may_be_first_function(&self, at: usize) -> bool {
-        let is_step = |branch: &Branch| branch.kind == Some(BranchKind::Step);
+        let is_step = |branch: &Branch| branch.kind == Some(BranchKind::Step) && !branch.wait;
         let is_always_done = |DeclaredBranch { branch, functions }: &DeclaredBranch| {
             let may_be_skipped = branch.only_if.is_some() || branch.for_each.is_some();
             functions.is_some() && is_step(branch) && !may_be_skipped && branch.on_refusal.is_none()
@@ -116,12 +116,13 @@ impl Declaration {
         of_step.or(of_saga) == Some(OnExhausted::Abort)
     }
 
+    /// The function of a wait is its undo, and goes to the declared wait of that name.
     pub fn add(
         &mut self,
         branch: Branch,
         act: Function,
         barrier_table: Option<SharedBarrierTable>,
-    ) {
+    ) -> &mut DeclaredBranch {
         let functions = StepFunctions {
             act,
             undo: None,
@@ -135,7 +136,15 @@ impl Declaration {
             on_exhausted: None,
             has_warned: Arc::default(),
         };
-        self.branches.push(DeclaredBranch { branch, functions: Some(functions) });
+        let is_its_wait = |it: &DeclaredBranch| {
+            branch.wait && it.branch.wait && it.branch.name == branch.name && it.functions.is_none()
+        };
+        let at = self.branches.iter().position(is_its_wait).unwrap_or_else(|| {
+            self.branches.push(DeclaredBranch { branch, functions: None });
+            self.branches.len() - 1
+        });
+        self.branches[at].functions = Some(functions);
+        &mut self.branches[at]
     }
 
     pub fn validate(&self) -> Result<(), Error> {
@@ -198,6 +207,10 @@ impl Declaration {
         if functions.timeout_ms.is_some() {
             branch.retry.get_or_insert_default().call_ms = functions.timeout_ms;
         }
+        if branch.wait {
+            branch.undo = branch.act.take();
+            branch.undo_retry = branch.retry.take().or(branch.undo_retry);
+        }
         if functions.undo.is_none() {
             return branch;
         }
@@ -216,7 +229,16 @@ impl Declaration {
 
 impl StepFunctions {
     fn check(&self, branch: &Branch, earlier: &[DeclaredBranch]) -> Result<(), String> {
+        if branch.wait && branch.signal_names().is_empty() {
+            return Err("is no wait for a signal: declare that before its `undo_signal`".into());
+        }
+        if branch.wait && branch.id.as_ref().is_none_or(String::is_empty) {
+            return Err("needs an `id` for its undo, such as `data.charge`".into());
+        }
         let has_output = |name| {
+            if branch.wait {
+                return name == branch.name;
+            }
             let mut branches = earlier.iter().map(|declared| &declared.branch);
             branches.any(|other| other.name == name && other.kind != Some(BranchKind::Deliver))
         };
@@ -239,7 +261,7 @@ impl StepFunctions {
         if self.isolation.is_some() && self.barrier_table.is_none() {
             return Err("runs in no transaction: remove its `isolation`".into());
         }
-        if self.on_exhausted.is_some() && branch.kind != Some(BranchKind::Step) {
+        if self.on_exhausted.is_some() && (branch.wait || branch.kind != Some(BranchKind::Step)) {
             return Err("is no step: remove its `on_exhausted`".into());
         }
         Ok(())

@@ -113,6 +113,49 @@ impl<I> Saga<I> {
     }
 }
 
+impl<I: Data> Saga<I> {
+    /// Gives a [wait](Self::wait) a function that runs for each signal which the run will not use:
+    /// a late one, a second one, or that of a run which aborts. It gets the signal's data, and runs
+    /// at least once, with a [key](Context::key) of its own.
+    ///
+    /// `id` is an expression in CEL that tells two signals apart, such as `data.charge`.
+    pub fn undo_signal<T, F, R>(
+        &mut self,
+        wait: Output<T>,
+        id: &str,
+        function: F,
+    ) -> Step<'_, I, (), kind::Delivery>
+    where
+        T: DeserializeOwned + 'static,
+        F: FnOnce(Context<I>, T) -> R + Clone + Send + Sync + 'static,
+        R: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        let name = (wait.name, Role::UndoSignal);
+        self.needs(wait).add_outside(name, function, kind::Delivery).with(|it| it.signal_id(id))
+    }
+
+    /// As [`undo_signal`](Self::undo_signal), in a [transaction](Self::transaction): the function
+    /// takes effect exactly once in the database.
+    pub fn undo_signal_in<T, D, F>(
+        &mut self,
+        wait: Output<T>,
+        id: &str,
+        database: &D,
+        function: F,
+    ) -> Step<'_, I, (), kind::Delivery>
+    where
+        T: DeserializeOwned + 'static,
+        D: Database,
+        F: for<'t> AsyncFnOnce(Context<I>, Connection<'t, D>, T) -> Result<(), Failure>,
+        F: for<'t> FallibleFunction<(Context<I>, Connection<'t, D>, T), (), Failure>,
+        F: Clone + Send + Sync + 'static,
+    {
+        let name = (wait.name, Role::UndoSignal);
+        let step = self.needs(wait).add_inside(name, database, function, kind::Delivery);
+        step.with(|it| it.signal_id(id))
+    }
+}
+
 impl<'s, I, N> NextStep<'s, I, N> {
     /// As [`Saga::errors`].
     pub fn errors<E: Into<Failure>>(self) -> NextStep<'s, I, N, E> {

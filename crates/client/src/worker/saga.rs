@@ -217,8 +217,8 @@ impl<I> Saga<I> {
         kind: K,
     ) -> Step<'_, I, O, K> {
         let declaration = self.declared();
-        declaration.add(role.branch(name), act, barrier_table);
-        Step::last_of(declaration, name, kind)
+        let declared = declaration.add(role.branch(name), act, barrier_table);
+        Step::of(declared, name, kind)
     }
 
     fn declared(&mut self) -> &mut Declaration {
@@ -336,10 +336,15 @@ pub(super) enum Role {
     Step,
     AfterCommit,
     AfterAbort,
+    /// For each signal of a wait that the run will not use.
+    UndoSignal,
 }
 
 impl Role {
     fn branch(self, name: &str) -> Branch {
+        if self == Self::UndoSignal {
+            return Branch::wait(name);
+        }
         let kind = if self == Self::Step { BranchKind::Step } else { BranchKind::Deliver };
         let when = (self == Self::AfterAbort).then_some(When::Aborted);
         Branch { name: name.into(), kind: Some(kind), when, ..Branch::default() }

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 
 use super::{
     Connection, Context, Data, Database, Failure, Output, SendFunction, database,
-    declaration::{Declaration, DeclaredBranch, Function, Need, StepFunctions},
+    declaration::{DeclaredBranch, Function, Need, StepFunctions},
 };
 use crate::wire::{Branch, Compensation, Isolation, OnExhausted, Require, Retry, whole_ms};
 
@@ -49,9 +49,8 @@ pub struct Step<'s, I, O, K, T = O> {
 crate::debug::by_name!([I, O, K, T] Step<'_, I, O, K, T>);
 
 impl<'s, I, O, K> Step<'s, I, O, K> {
-    pub(super) fn last_of(saga: &'s mut Declaration, name: &'static str, kind: K) -> Self {
-        let Some(DeclaredBranch { branch, functions: Some(functions) }) = saga.branches.last_mut()
-        else {
+    pub(super) fn of(declared: &'s mut DeclaredBranch, name: &'static str, kind: K) -> Self {
+        let DeclaredBranch { branch, functions: Some(functions) } = declared else {
             unreachable!("a function has just been added");
         };
         Self { branch, functions, kind, output: Output::named(name), signature: PhantomData }

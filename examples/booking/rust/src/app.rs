@@ -20,7 +20,10 @@ use serde_json::{Value, json};
 use sqlx::{PgPool, query, query_as};
 use uuid::Uuid;
 
-use crate::{Error, saga::Booking};
+use crate::{
+    Error,
+    saga::{Booking, Payment},
+};
 
 #[derive(Clone)]
 struct Office {
@@ -52,6 +55,7 @@ pub fn routes(hf: Handfast, pool: PgPool, saga: Saga<Booking>) -> Result<Router,
     Ok(Router::new()
         .route("/bookings", post(book).layer(idempotency))
         .route("/bookings/{id}/cancel", post(cancel))
+        .route("/bookings/{id}/payments", post(pay))
         .route("/bookings/{id}", get(show_booking))
         .route("/free-seats", get(show_free_seats))
         .with_state(Office { hf, pool, saga }))
@@ -65,11 +69,7 @@ async fn book(
     let key = headers.get("idempotency-key").and_then(|key| key.to_str().ok());
     let id = key.and_then(|key| Uuid::parse_str(key.trim_matches('"')).ok());
     let id = id.ok_or(Problem::Invalid("`Idempotency-Key` must be a UUID"))?.to_string();
-    let fits =
-        |text: &&String| (1..=64).contains(&text.chars().count()) && text.chars().all(|c| c >= ' ');
-    if ![&customer, &seat, &card].iter().all(fits) {
-        return Err(Problem::Invalid("each field must be 1 to 64 characters, without controls"));
-    }
+    [&customer, &seat, &card].into_iter().try_for_each(|text| check_text(text))?;
     let known_seat = query("SELECT FROM seats WHERE id = $1").bind(&seat);
     known_seat.fetch_optional(&pool).await?.ok_or(Problem::Invalid("there is no such seat"))?;
 
@@ -100,6 +100,29 @@ async fn cancel(
     hf.with_commit(&mut db).cancel(&format!("booking-{id}"), "the customer has cancelled").await?;
     db.commit().await?;
     Ok((StatusCode::ACCEPTED, Json(json!({ "id": id }))))
+}
+
+/// The provider's webhook. It may come late or twice, and the saga refunds what it does not use.
+async fn pay(
+    State(Office { hf, pool, .. }): State<Office>,
+    Path(id): Path<String>,
+    Json(payment): Json<Payment>,
+) -> Result<(StatusCode, Json<Value>), Problem> {
+    let id = Uuid::parse_str(&id).map_err(|_| Problem::NoBooking)?.to_string();
+    check_text(&payment.charge)?;
+    let mut db = pool.begin().await?;
+    let booking = query("SELECT FROM bookings WHERE id = $1::uuid").bind(&id);
+    booking.fetch_optional(&mut *db).await?.ok_or(Problem::NoBooking)?;
+    hf.with_commit(&mut db).signal(&format!("booking-{id}"), "payment", &payment).await?;
+    db.commit().await?;
+    Ok((StatusCode::ACCEPTED, Json(json!({ "id": id }))))
+}
+
+fn check_text(text: &str) -> Result<(), Problem> {
+    match (1..=64).contains(&text.chars().count()) && text.chars().all(|c| c >= ' ') {
+        true => Ok(()),
+        false => Err(Problem::Invalid("each field must be 1 to 64 characters, without controls")),
+    }
 }
 
 async fn show_booking(

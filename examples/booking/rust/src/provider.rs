@@ -31,7 +31,15 @@ impl CardProvider {
     }
 
     pub async fn refund(&self, key: &str) -> Result<(), Error> {
-        match self.post("/refunds", key, json!({ "key": key })).await? {
+        self.post_refund(key, json!({ "key": key })).await
+    }
+
+    pub async fn refund_transfer(&self, key: &str, charge: &str) -> Result<(), Error> {
+        self.post_refund(key, json!({ "charge": charge })).await
+    }
+
+    async fn post_refund(&self, key: &str, body: Value) -> Result<(), Error> {
+        match self.post("/refunds", key, body).await? {
             (StatusCode::OK, _) => Ok(()),
             (status, _) => Err(format!("the provider has answered a refund with {status}").into()),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use handfast_client::{
     Message, Retry,
     wire::{Branch, Compensation, ReleaseLocks},
-    worker::{Context, Failure, Saga},
+    worker::{Context, Failure, Output, Saga},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -21,6 +21,12 @@ pub struct Booking {
     pub card: String,
 }
 
+/// A bank transfer, as the provider's webhook reports it.
+#[derive(Serialize, Deserialize)]
+pub struct Payment {
+    pub charge: String,
+}
+
 pub fn declare(pool: &PgPool, provider: CardProvider) -> Saga<Booking> {
     let mut saga = Saga::<Booking>::new("booking", 1)
         .input_schema(booking_schema())
@@ -33,6 +39,7 @@ pub fn declare(pool: &PgPool, provider: CardProvider) -> Saga<Booking> {
     let price = saga.transaction("quote", pool, quote).compensation(Compensation::Easy).output();
 
     let refunds = provider.clone();
+    let transfers = provider.clone();
     let charge = saga
         .needs(price)
         .external("charge", async move |cx, price| {
@@ -41,9 +48,17 @@ pub fn declare(pool: &PgPool, provider: CardProvider) -> Saga<Booking> {
         })
         // By the key, because the charge's id is unknown if the provider's response was lost.
         .undo(async move |cx, _id| Ok(refunds.refund(cx.key()).await?))
+        .only_if("input.card != 'transfer'")
         .output();
 
-    saga.needs(charge)
+    let wait = Branch::wait("paid").signal("payment").within(Duration::from_mins(15));
+    saga.branch(wait.only_if("input.card == 'transfer'"));
+    let paid = Output::<Payment>::named("paid");
+    saga.undo_signal(paid, "data.charge", async move |cx, payment| {
+        Ok(transfers.refund_transfer(cx.key(), &payment.charge).await?)
+    });
+
+    saga.needs((charge.optional(), paid.optional()))
         .transaction("issue", pool, issue)
         .undo(revoke)
         .retry(Retry { attempts: Some(3), ..Retry::default() });
@@ -70,18 +85,18 @@ fn booking_schema() -> Value {
 }
 
 async fn quote(cx: Context<Booking>, db: &mut PgConnection) -> Result<i32, Failure> {
-    let read = "SELECT price, status = 'cancelling', \
-                EXISTS (SELECT FROM tickets WHERE seat = seats.id) \
-                FROM bookings JOIN seats ON seats.id = seat WHERE bookings.id = $1::uuid";
-    let (price, is_cancelled, is_taken) = query_as(read).bind(&cx.input.id).fetch_one(db).await?;
-    // A run can leave its queue before the node has read its cancellation.
-    if is_cancelled {
-        return Err(Failure::refusal("cancelled"));
-    }
+    let read =
+        "SELECT price, EXISTS (SELECT FROM tickets WHERE seat = $1) FROM seats WHERE id = $1";
+    let (price, is_taken) = query_as(read).bind(&cx.input.seat).fetch_one(db).await?;
     if is_taken { Err(Failure::refusal("seat taken")) } else { Ok(price) }
 }
 
-async fn issue(cx: Context<Booking>, db: &mut PgConnection, charge: String) -> Result<(), Failure> {
+async fn issue(
+    cx: Context<Booking>,
+    db: &mut PgConnection,
+    (charge, paid): (Option<String>, Option<Payment>),
+) -> Result<(), Failure> {
+    let charge = charge.or(paid.map(|payment| payment.charge));
     let insert = query("INSERT INTO tickets (booking, seat, charge) VALUES ($1::uuid, $2, $3)");
     insert.bind(&cx.input.id).bind(&cx.input.seat).bind(charge).execute(db).await?;
     Ok(())

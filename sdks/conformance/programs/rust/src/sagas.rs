@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::{
     Result,
     command::Command,
-    database::{Pools, either, execute},
+    database::{Pool, Pools, either, execute},
     http,
     transactions::told,
     with_commit,
@@ -185,6 +185,10 @@ fn declare(fields: &SagaFields, pools: &Pools, command: &Command) -> Result<Saga
         }
     }
     for branch in &fields.branches {
+        if branch["kind"] == "wait" && branch["undo"] == true {
+            add_wait_with_undo(&mut saga, branch.clone(), (fields.version, pools, command))?;
+            continue;
+        }
         if branch.get("function").is_none() {
             saga.branch(Branch::deserialize(branch)?);
             continue;
@@ -229,6 +233,31 @@ macro_rules! in_transaction {
     }};
 }
 
+fn add_wait_with_undo(
+    saga: &mut Saga<Order>,
+    mut fields: Value,
+    (version, pools, command): (u32, &Pools, &Command),
+) -> Result<()> {
+    fields.as_object_mut().ok_or("a branch is an object")?.remove("undo");
+    let wait = Branch::deserialize(fields)?;
+    let id = wait.id.clone().unwrap_or_default();
+    let step: &str = wait.name.clone().leak();
+    let hook = Hook { url: command.hook.clone(), version, step, needs: vec![step] };
+    saga.branch(wait);
+    let output = Output::<Value>::named(step);
+    either!(pool_of(pools, &command.database)?, pool => {
+        saga.undo_signal_in(output, &id, &pool, async move |cx, db, _| {
+            in_transaction!(hook, cx, db, Some(Value::Null)).map(drop)
+        });
+    });
+    Ok(())
+}
+
+/// A definition needs no database, and a pool connects only when it is used.
+fn pool_of(pools: &Pools, database: &str) -> Result<Pool> {
+    pools.of(if database.is_empty() { "postgres://127.0.0.1:1" } else { database })
+}
+
 fn add_transaction(
     saga: &mut Saga<Order>,
     fields: &FunctionFields,
@@ -236,8 +265,7 @@ fn add_transaction(
     pools: &Pools,
     database: &str,
 ) -> Result<()> {
-    // A definition needs no database, and a pool connects only when it is used.
-    let pool = pools.of(if database.is_empty() { "postgres://127.0.0.1:1" } else { database })?;
+    let pool = pool_of(pools, database)?;
     let (name, own) = (hook.step, hook.clone());
     either!(pool, pool => match fields.function.as_str() {
         "transaction" => {
