@@ -33,6 +33,7 @@ type Config struct {
 	// default is 10 s. If it is negative, each address gets one attempt.
 	Timeout time.Duration
 	// Transport sends the requests, for example with other certificates or with tracing.
+	// If it speaks HTTP/2, give it pings with [http.HTTP2Config], to close a dead connection.
 	Transport http.RoundTripper
 	// StartWithoutNode is the default: [Worker.Start], [Sagas.Register] and [Group.Create] return
 	// nil while the node is down, and finish in the background.
@@ -78,6 +79,12 @@ func New(config Config) (*Client, error) {
 			Proxy:               http.ProxyFromEnvironment,
 			MaxIdleConnsPerHost: 256,
 			IdleConnTimeout:     30 * time.Second,
+			// A balancer with TLS may speak HTTP/2, where all retries would share one dead
+			// connection. The pings close it within a request's default timeout.
+			HTTP2: &http.HTTP2Config{
+				SendPingTimeout: 3 * time.Second,
+				PingTimeout:     3 * time.Second,
+			},
 		}
 		config.Transport = c.ownTransport
 	}
