@@ -111,8 +111,9 @@ export class TestNode implements AsyncDisposable {
     );
     if (readsOutbox) await this.#waitUntilKnown(gid, Math.min(timeoutMs, APPEAR_WITHIN_MS));
     const run = await this.#settle(gid, timeoutMs);
-    for await (const unused of this.client.listRuns({ prefix: `${gid}:unused-`, state: "open" })) {
-      await this.#settle(unused.gid, timeoutMs);
+    // Not by prefix, because the node shortens a long gid.
+    for await (const line of this.client.listRuns({ labels: { for: gid }, state: "open" })) {
+      if (line.gid.includes(":unused-")) await this.#settle(line.gid, timeoutMs);
     }
     return run;
   }

@@ -33,10 +33,10 @@ def test_an_undo_gets_typed_data_and_the_test_tools_reach_it(handfast_sagas):
     order.wait("never", require="paid == null")
     test = handfast_sagas(order)
     test.fail(refund, RetryLater(3600), times=1)
-    run = test.hf.start_saga(order, {}, "a")
-    test.settle("a")
+    run = test.hf.start_saga(order, {}, gid := "a" * 64)
+    test.settle(gid)
     run.signal("payment", data := {"charge": "c", "amount": "9.90"})
-    assert test.settle("a")["state"] == "aborted"
+    assert test.settle(gid)["state"] == "aborted"
     assert seen == [data, Payment("c", Decimal("9.90"))]
     assert test.calls == ["note", "refund", "refund"]
     assert order.definition()["branches"][0]["undo_retry"] == {"call_ms": 60_000}

@@ -165,8 +165,10 @@ class SagaTest:
         if self._reads_outbox:
             self._wait_until_known(gid, min(timeout, _APPEAR_WITHIN_SECONDS))
         run = self._settle(gid, end)
-        for unused in self.hf.list_runs(prefix=f"{gid}:unused-", state="open"):
-            self._settle(unused["gid"], end)
+        # Not by prefix, because the node shortens a long gid.
+        for line in self.hf.list_runs(labels={"for": gid}, state="open"):
+            if ":unused-" in line["gid"]:
+                self._settle(line["gid"], end)
         return run
 
     def _wait_until_known(self, gid: str, timeout: float) -> None:
