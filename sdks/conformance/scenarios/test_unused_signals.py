@@ -40,7 +40,7 @@ def test_a_waits_undo_runs_once_for_each_unused_id(host, node, functions, name):
     node.waits_at(name, "paid")
     assert pay(amount=9) == {"error": "bad_expression"}
     taken = pay(charge="taken", amount=1)
-    assert (taken["status"], taken.get("unused_as")) == ("accepted", None)
+    assert (taken["status"], taken.get("unused_as")) == ("taken", None)
     node.waits_at(name, "packed")
     assert pay(charge="taken", amount=1, resent=True)["status"] == "repeated"
 
