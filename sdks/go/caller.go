@@ -19,7 +19,8 @@ import (
 // when the block returns. Any other 2xx is an error at once. After a redirect, or an error such
 // as a gateway's 503, it may come to the redirected request, or to the same Request sent again.
 //
-// All other requests pass unchanged.
+// All other requests pass unchanged, so a redirect to another address gets no ticket. Leave
+// redirects to the client around this transport: a base that follows one sends the ticket along.
 func JoinTransport(base http.RoundTripper, services ...string) (http.RoundTripper, error) {
 	t := &joinTransport{base: base}
 	if base == nil {
@@ -79,10 +80,9 @@ func (t *joinTransport) RoundTrip(request *http.Request) (*http.Response, error)
 		return nil, err
 	}
 	// A base transport with a client of its own follows redirects by itself.
-	last := response.Request
-	if last != nil && last.Response != nil && hasBecomeGet(request.Method, last) {
+	if fault := t.faultOfRedirects(request.Method, response.Request); fault != "" {
 		_ = response.Body.Close()
-		err := call.mistake("was turned into a GET by a redirect: correct its address")
+		err := call.mistake("%s: correct its address", fault)
 		tx.fail(err)
 		return nil, err
 	}
@@ -93,4 +93,20 @@ func (t *joinTransport) RoundTrip(request *http.Request) (*http.Response, error)
 		return nil, err
 	}
 	return response, nil
+}
+
+// faultOfRedirects says what is wrong with the redirects that led to the last request, or nothing.
+// A ticket that has reached another host cannot be taken back, but the abort makes it useless.
+func (t *joinTransport) faultOfRedirects(sentMethod string, last *http.Request) string {
+	for hop := last; hop != nil && hop.Response != nil; hop = hop.Response.Request {
+		if hasBecomeGet(sentMethod, hop) {
+			return "was turned into a GET by a redirect"
+		}
+		// The base transport may have put an instance's address in place of the listed one.
+		before := hop.Response.Request
+		if !t.isListed(hop.URL) && (before == nil || before.URL.Host != hop.URL.Host) {
+			return "was redirected to " + hop.URL.Host + ", which is not listed"
+		}
+	}
+	return ""
 }

@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -97,6 +98,33 @@ func TestARedirectInTheBaseTransportMustKeepTheMethod(t *testing.T) {
 		moved := serve(http.RedirectHandler(serveJoined(addTwo), status))
 		expectWhole(t, commits, moved, func(r *http.Request) { send(client, r) })
 	}
+}
+
+func TestATicketDoesNotFollowARedirectToAnotherHost(t *testing.T) {
+	tickets := make(chan string, 1)
+	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		tickets <- r.Header.Get("Handfast-Join")
+	}))
+	defer other.Close()
+	moved := serve(http.RedirectHandler(other.URL, http.StatusTemporaryRedirect))
+	expectWhole(t, false, moved, func(r *http.Request) { send(joiningClient(), r) })
+	check(t, <-tickets == "")
+}
+
+func TestARedirectInTheBaseTransportToAnotherHostAborts(t *testing.T) {
+	other := httptest.NewServer(mux)
+	defer other.Close()
+	target := other.URL + strings.TrimPrefix(serveJoined(addTwo), shopURL)
+	client := &http.Client{Transport: must(handfast.JoinTransport(&followingTransport{}, shopURL))}
+	moved := serve(http.RedirectHandler(target, http.StatusTemporaryRedirect))
+	expectWhole(t, false, moved, func(r *http.Request) { send(client, r) })
+}
+
+func TestAnIgnoredErrorOfABalancerAborts(t *testing.T) {
+	balancer := serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusBadGateway)
+	}))
+	expectWhole(t, false, balancer, func(r *http.Request) { send(joiningClient(), r) })
 }
 
 func TestOnlyTheSameRequestMakesUpForAGatewaysError(t *testing.T) {
