@@ -61,31 +61,53 @@ func withFailure(attributes []any, failure error) []any {
 // exceptionOf describes the failure of a function for the node. An error of Go has no stack, so the
 // function's place in the source stands for it, with the causes and what the error prints for %+v.
 func exceptionOf(failure error, function any) *wire.WorkerException {
-	name, message, stack := "error", fmt.Sprint(failure), sourceOf(function)
-	if panicked, ok := errors.AsType[*panicError](failure); ok {
-		name, stack = "panic", panicked.ownFrames()
-		message = strings.TrimPrefix(message, "panic: ")
-	} else {
-		cause := failure
-		for depth := 0; cause != nil && depth < causesMax; depth++ {
-			// The types of errors.New and fmt.Errorf say nothing.
-			own := fmt.Sprintf("%T", cause)
-			isPlain := strings.HasPrefix(own, "*errors.") || strings.HasPrefix(own, "*fmt.")
-			if name == "error" && !isPlain {
-				name = own
-			}
-			if depth > 0 {
-				stack += "caused by " + own + ": " + cut(fmt.Sprint(cause), typeBytesMax) + "\n"
-			}
-			cause = errors.Unwrap(cause)
-		}
-		if detailed := fmt.Sprintf("%+v", failure); detailed != message {
-			stack += detailed
-		}
+	message, stack := fmt.Sprint(failure), placeOf(failure, function)
+	if _, ok := errors.AsType[*panicError](failure); ok {
+		return newException(typeOf(failure), strings.TrimPrefix(message, "panic: "), stack)
 	}
-	name, message = cut(name, typeBytesMax), cut(message, messageBytesMax)
+	for _, cause := range chainOf(failure)[1:] {
+		stack += fmt.Sprintf("caused by %T: %s\n", cause, cut(fmt.Sprint(cause), typeBytesMax))
+	}
+	if detailed := fmt.Sprintf("%+v", failure); detailed != message {
+		stack += detailed
+	}
+	return newException(typeOf(failure), message, stack)
+}
+
+func newException(name, message, stack string) *wire.WorkerException {
+	message = cut(message, messageBytesMax)
 	stack = cut(strings.TrimSpace(stack), exceptionBytesMax-len(name)-len(message))
 	return &wire.WorkerException{Type: name, Message: message, Stack: stack}
+}
+
+// chainOf returns the failure, and then its causes.
+func chainOf(failure error) (chain []error) {
+	for cause := failure; cause != nil && len(chain) < causesMax; cause = errors.Unwrap(cause) {
+		chain = append(chain, cause)
+	}
+	return chain
+}
+
+// typeOf skips the types of errors.New and fmt.Errorf, which say nothing.
+func typeOf(failure error) string {
+	if _, ok := errors.AsType[*panicError](failure); ok {
+		return "panic"
+	}
+	for _, cause := range chainOf(failure) {
+		name := fmt.Sprintf("%T", cause)
+		if !strings.HasPrefix(name, "*errors.") && !strings.HasPrefix(name, "*fmt.") {
+			return cut(name, typeBytesMax)
+		}
+	}
+	return "error"
+}
+
+// placeOf returns the frames of a panic, or else the function's place in the source.
+func placeOf(failure error, function any) string {
+	if panicked, ok := errors.AsType[*panicError](failure); ok {
+		return panicked.ownFrames()
+	}
+	return sourceOf(function)
 }
 
 // ownFrames returns the stack from the frame that has panicked, without the SDK's frames below.

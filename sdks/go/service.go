@@ -56,6 +56,9 @@ type ServiceConfig struct {
 	Logger *slog.Logger
 	// AroundCall runs around the work of each handler, and each function of a saga on the route.
 	AroundCall CallHook
+	// DescribeError gives the text of a handler's error or panic for the node. If it panics, the
+	// node gets the error's type. Without it, the node gets nothing of the error.
+	DescribeError func(error) string
 }
 
 // Service lets only calls of Handfast through to your handlers.
@@ -182,12 +185,11 @@ func (s *Service) accept(answer func(*ServiceCall) (settled, error)) http.Handle
 			const detail = "another attempt of this step has not ended"
 			reject(425, "in_progress", "The step is running.", detail).writeMarked(w)
 		} else if err != nil {
-			// The node stores and shows the body, so the error's text stays here.
 			logFailure(s.logger(), call, err)
 			if name := reportedName(call.function); name != "" {
 				w.Header().Set("Handfast-Function", url.PathEscape(name))
 			}
-			reject(500, "handler_failed", "The handler has failed.", seeLog).writeMarked(w)
+			reject(500, "handler_failed", "The handler has failed.", s.detailOf(err)).writeMarked(w)
 		} else {
 			result.write(w)
 		}

@@ -75,8 +75,9 @@ type Worker struct {
 	name   string
 	sagas  sagaSet
 	labels []string
-	// It is no field of WorkerConfig, which must stay comparable.
-	hook CallHook
+	// They are no fields of WorkerConfig, which must stay comparable.
+	hook          CallHook
+	describeError errorDescriber
 	// What is wrong with the settings or the sagas.
 	mistake error
 

@@ -92,6 +92,9 @@ func (w *Worker) describeFailure(
 		failure = fmt.Errorf("%v: %w", cause, failure)
 	}
 	w.logger().Error("handfast: a function has failed", withFailure(attributesOf(call), failure)...)
+	if w.describeError != nil {
+		return w.describeError.exceptionOf(failure, served.given(call.Verb), w.logger())
+	}
 	return exceptionOf(failure, served.given(call.Verb))
 }
 
@@ -100,6 +103,9 @@ func (w *Worker) describeRetryLater(call *wire.WorkerCall, failure error) *wire.
 	const text = "handfast: a function asks to be called later"
 	w.logger().Debug(text, append(attributesOf(call), "why", failure)...)
 	message := cut(fmt.Sprint(failure), messageBytesMax)
+	if w.describeError != nil {
+		message, _ = w.describeError.textOf(failure, w.logger())
+	}
 	return &wire.WorkerException{Type: "RetryLater", Message: message}
 }
 
