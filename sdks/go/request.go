@@ -128,8 +128,11 @@ type Branch struct {
 	Until any `api:"until,templates"`
 	// OnTimeout is "abort" or "continue".
 	OnTimeout string `api:"on_timeout"`
-	// Unused is "drop" to drop a signal that the wait did not take. Otherwise a late or second
-	// signal from the outbox table is shown to an operator.
+	// ID is an expression, such as "data.charge". Signals with the same id are repeats. With a
+	// Resource and an Undo, each id that the run does not use is undone. See [WaitWithUndo].
+	ID string `api:"id"`
+	// Unused is "drop" to drop a signal that a wait without an Undo did not take. Otherwise it is
+	// shown to an operator.
 	Unused string `api:"unused"`
 }
 

@@ -143,10 +143,13 @@ type Receipt struct {
 	Status string `json:"status"`
 	// Differs says that a repeated signal has other data than the first, which counts.
 	Differs bool `json:"differs"`
+	// UnusedAs is set for a signal that the run will not use. It is the gid of the transaction that
+	// runs the wait's undo, or shows the signal to an operator.
+	UnusedAs string `json:"unused_as,omitempty"`
 }
 
 // Signal ends a wait, whose output the data becomes. It is safe to repeat. If the run no longer
-// waits for it, the error matches [ErrTooLate].
+// waits for it, and the wait has no undo, the error matches [ErrTooLate].
 func (c *Client) Signal(ctx context.Context, gid, name string, data any) (r Receipt, err error) {
 	body := wire.SendSignal{Name: name}
 	if body.Data, err = plainJSON(values.WithEmptyLists(data)); err == nil {

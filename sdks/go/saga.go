@@ -74,8 +74,8 @@ type SagaConfig struct {
 }
 
 // Saga is one version of a saga whose steps are functions, and whose input has the type In.
-// [TransactionStep], [ExternalStep], [WorkerStep], [Delivery], [WorkerDelivery] and [AddBranch]
-// each append a branch.
+// [TransactionStep], [ExternalStep], [WorkerStep], [Delivery], [WorkerDelivery], [WaitWithUndo],
+// [WorkerWaitWithUndo] and [AddBranch] each append a branch.
 // A mistake in them is reported when the saga is served, run or printed.
 //
 // If In has a method Validate() error, it is called before a run starts and before each function.
@@ -247,6 +247,7 @@ func (d *declaration) add(branch Branch) {
 	if branch.OnExhausted != "" && branch.Kind != Step {
 		d.mistake("`%s` is no step: remove its OnExhausted", branch.Name)
 	}
+	d.checkUndoOfWait(branch)
 	d.branches = append(d.branches, branch)
 }
 

@@ -335,6 +335,9 @@ func (s *sagaSet) unserved(
 		branch, _ := one.(object)
 		step, _ := branch[wire.FieldBranchName].(string)
 		do, _ := branch[wire.FieldBranchDo].(object)
+		if branch[wire.FieldBranchKind] == string(Wait) {
+			do, _ = branch[wire.FieldBranchUndo].(object)
+		}
 		if slices.ContainsFunc(s.all, func(d *declaration) bool {
 			route := d.routeOf(name, version, step)
 			return branch[wire.FieldBranchResource] == d.resource() &&

@@ -177,6 +177,11 @@ func (o Output[In, Out]) of(call *SagaCall[In], isList bool) any {
 // step. Out is the type of its output.
 func AddBranch[Out, In any](saga *Saga[In], branch Branch) Output[In, Out] {
 	saga.add(branch)
+	return newBranchOutput[Out](saga, branch)
+}
+
+// newBranchOutput is for an output that no function has written, and that may lack a default.
+func newBranchOutput[Out, In any](saga *Saga[In], branch Branch) Output[In, Out] {
 	output := newOutput[In, Out](saga, branch)
 	if output.ref.checkFixed = checkFixedAs[Out](branch.Name); output.ref.isList {
 		output.ref.checkFixed = checkFixedAs[[]Out](branch.Name)
@@ -304,20 +309,31 @@ type functions[In, Out, T any] struct {
 func (f functions[In, Out, T]) addTo(
 	saga *Saga[In], database *Database[T], branch Branch, kind Kind, needs []Need,
 ) Output[In, Out] {
+	output, served := f.prepare(saga, database, &branch, kind, needs)
+	saga.addFunction(branch, kind, needs, served)
+	return output
+}
+
+// prepare checks the functions, and takes the options out of the branch that only they use.
+func (f functions[In, Out, T]) prepare(
+	saga *Saga[In], database *Database[T], branch *Branch, kind Kind, needs []Need,
+) (Output[In, Out], function) {
 	if f.do == nil {
 		saga.mistake("`%s` needs a function", branch.Name)
 	}
 	if database == nil && !(f.isExternal && saga.isInWorkers()) {
-		saga.mistake("`%s` needs a Database: give it one, or make it a WorkerStep or "+
-			"WorkerDelivery of a saga without a Resource", branch.Name)
+		saga.mistake("`%s` needs a Database: give it one, or make it a WorkerStep, "+
+			"WorkerDelivery or WorkerWaitWithUndo of a saga without a Resource", branch.Name)
 	}
 	f.database, f.needs = database, needs
-	f.isolation = saga.takeIsolation(&branch, !f.isExternal)
+	f.isolation = saga.takeIsolation(branch, !f.isExternal)
 	f.within = max(branch.Retry.Within, branch.UndoRetry.Within, functionWithin)
-	output := newOutput[In, Out](saga, branch)
+	output := newOutput[In, Out](saga, *branch)
 	f.output, f.isStep = output.ref, kind == Step
 	f.pauses = f.isStep && cmp.Or(branch.OnExhausted, saga.config.OnExhausted) != "abort"
-	f.checksDefaults = branch.When != "aborted" && !saga.followsFunction(branch)
+	// An input that a step has refused must not keep a function from cleaning up.
+	cleansUp := branch.When == "aborted" || kind == Wait
+	f.checksDefaults = !cleansUp && !saga.followsFunction(*branch)
 	if f.undo != nil {
 		f.output.markRead()
 	}
@@ -334,8 +350,7 @@ func (f functions[In, Out, T]) addTo(
 		served.answerOnRoute, served.answerInWorker = f.answerInTransaction, f.answerUnlessCancelled
 		served.database = database
 	}
-	saga.addFunction(branch, kind, needs, served)
-	return output
+	return output, served
 }
 
 func (f functions[In, Out, T]) answerInTransaction(received *ServiceCall) (settled, error) {

@@ -20,6 +20,7 @@ const appearWithin = 10 * time.Second
 // for a signal, a time or an operator. It returns the state, such as "committed" or "running".
 // A queued run has settled during its delay, and while it is behind a lease or a run that waits.
 // In a saga with a Queue, all runs that have begun must wait.
+// It also settles the transactions that undo the signals which this one has not used.
 //
 // If the node reads an outbox table, Settle first waits for up to 10 s until the run appears.
 func (n *Node) Settle(ctx context.Context, gid string) (state string, _ error) {
@@ -55,7 +56,25 @@ func (p progress) and(other progress) progress {
 	return p
 }
 
-func (n *Node) settle(ctx context.Context, gid string, skipsTime bool) (state string, _ error) {
+func (n *Node) settle(ctx context.Context, gid string, skipsTime bool) (string, error) {
+	state, err := n.settleOne(ctx, gid, skipsTime)
+	if err != nil {
+		return state, err
+	}
+	// The node gives this label to the transaction of an unused signal.
+	unused := handfast.RunFilter{Labels: handfast.Labels{"for": gid}, State: "open"}
+	for undo, err := range n.Client.ListRuns(ctx, unused) {
+		if err == nil {
+			_, err = n.settleOne(ctx, undo.GID, skipsTime)
+		}
+		if err != nil {
+			return state, err
+		}
+	}
+	return state, nil
+}
+
+func (n *Node) settleOne(ctx context.Context, gid string, skipsTime bool) (state string, _ error) {
 	if n.readsOutbox() {
 		n.waitUntilKnown(ctx, gid)
 	}
@@ -207,7 +226,9 @@ func (n *Node) advanceTo(ctx context.Context, unixMilli int64) error {
 func workingBranches(view *wire.Transaction) []wire.BranchView {
 	return slices.DeleteFunc(slices.Clone(view.Branches), func(branch wire.BranchView) bool {
 		isOwn := func(waiting wire.Waiting) bool { return waiting.Branch == branch.Name }
-		return branch.State != "working" || slices.ContainsFunc(view.Waiting, isOwn)
+		// A delivery that waits for its retry is in doubt.
+		isWorking := branch.State == "working" || branch.NextAttemptAt > 0
+		return !isWorking || slices.ContainsFunc(view.Waiting, isOwn)
 	})
 }
 

@@ -81,6 +81,10 @@ func (c *command) declare(saga codeSaga) *handfast.Saga[order] {
 		name := fields["name"].(string)
 		declared.lists[name] = fields["for_each"] != nil
 		kind, isFunction := fields["function"].(string)
+		if fields["kind"] == "wait" && fields["undo"] == true {
+			kind, isFunction = "wait", true
+			fields["needs"] = []any{name}
+		}
 		if !isFunction {
 			declared.outputs[name] = handfast.AddBranch[any](declared.Saga, branchOf(fields, false))
 			continue
@@ -144,6 +148,12 @@ func (d typedDatabase[T]) addFunction(saga *sagaDeclaration, kind string, f hook
 		}
 		saga.outputs[name] =
 			handfast.ExternalStep(saga.Saga, d.Database, f.branch, do, undo, needs...)
+	case "wait":
+		undo := func(ctx context.Context, db T, call *sagaCall, signal any) error {
+			_, err := f.run(ctx, d.sessionOf(db), call, object{"call": "undo", "output": signal})
+			return err
+		}
+		saga.outputs[name] = handfast.WaitWithUndo(saga.Saga, d.Database, f.branch, undo)
 	default:
 		if strings.HasSuffix(kind, "abort") {
 			f.branch.When = "aborted"
