@@ -6,23 +6,39 @@ import functools
 import inspect
 from annotationlib import Format
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import Any, Protocol, TypeVar, overload
 
 from .. import wire
 from .._fields.keywords import check_undo_of_wait
 from .functions import Source
 from .options import Duration, check_choice, with_timeout
 
-if TYPE_CHECKING:
-    from ..saga import Saga
-
 F = TypeVar("F", bound=Callable[..., Any])
+
+
+class _Saga(Protocol):
+    """The parts of `Saga` that a wait uses. That module imports this one."""
+
+    resource: str
+    _in_workers: bool
+    _branches: list[dict[str, Any]]
+
+    def _check_not_sealed(self, declared: str) -> None: ...
+    def _common_sources(self) -> dict[str, Source]: ...
+    def _serve_undo_of_wait(
+        self,
+        branch: dict[str, Any],
+        work: Callable[..., Any],
+        sources: dict[str, Source],
+        database: Any,
+        isolation: wire.Isolation | None,
+    ) -> dict[str, Any]: ...
 
 
 class Wait:
     """The result of `Saga.wait`."""
 
-    def __init__(self, saga: Saga, branch: dict[str, Any]) -> None:
+    def __init__(self, saga: _Saga, branch: dict[str, Any]) -> None:
         self.name: str = branch["name"]
         self._saga, self._branch = saga, branch
 
