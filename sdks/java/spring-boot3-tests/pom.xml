@@ -16,7 +16,9 @@
     <maven.install.skip>true</maven.install.skip>
     <jar.skipIfEmpty>true</jar.skipIfEmpty>
     <!-- The manual's applications, the filter and the comparison. -Dtest='*Test' runs all tests. -->
-    <test>ManualTest,IdempotencyTest,ComparisonTest,MonitoringTest,WorkerApplicationTest</test>
+    <test>
+      ManualTest,IdempotencyTest,ComparisonTest,MonitoringTest,WorkerApplicationTest,RedirectsTest
+    </test>
   </properties>
 
   <dependencyManagement>
@@ -145,6 +147,21 @@
     <dependency>
       <groupId>io.micrometer</groupId>
       <artifactId>micrometer-core</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.httpcomponents.client5</groupId>
+      <artifactId>httpclient5</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.eclipse.jetty</groupId>
+      <artifactId>jetty-client</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>io.projectreactor.netty</groupId>
+      <artifactId>reactor-netty-http</artifactId>
       <scope>test</scope>
     </dependency>
     <dependency>

@@ -2,6 +2,7 @@ package dev.handfast.spring;
 
 import dev.handfast.JoinCall;
 import java.io.IOException;
+import java.net.URI;
 import java.util.List;
 import org.springframework.http.HttpRequest;
 import org.springframework.http.client.ClientHttpRequestExecution;
@@ -15,7 +16,7 @@ import org.springframework.http.client.support.HttpRequestWrapper;
  * made from a builder that is one. Add it yourself to any other.
  */
 public final class JoinInterceptor implements ClientHttpRequestInterceptor {
-  /** A request factory follows redirects unseen, so only the service can notice a new method. */
+  /** An HTTP client may follow redirects unseen, so only the service can notice a new method. */
   static final String METHOD_HEADER = "Handfast-Join-Method";
 
   private static final String UNJOINED = UnjoinedCall.class.getName();
@@ -39,17 +40,23 @@ public final class JoinInterceptor implements ClientHttpRequestInterceptor {
     interceptors.add(this);
   }
 
-  /** A load balancer wraps the request, to replace the service's name with an instance's. */
-  private boolean isListed(HttpRequest request) {
-    return services.isListed(request.getURI())
-        || request instanceof HttpRequestWrapper wrapper && isListed(wrapper.getRequest());
+  /**
+   * Returns null if the request is for no listed service. A load balancer wraps the request, to
+   * replace the service's name with an instance's.
+   */
+  private URI listedUriOf(HttpRequest request) {
+    if (services.isListed(request.getURI())) {
+      return request.getURI();
+    }
+    return request instanceof HttpRequestWrapper wrapper ? listedUriOf(wrapper.getRequest()) : null;
   }
 
   @Override
   public ClientHttpResponse intercept(
       HttpRequest request, byte[] body, ClientHttpRequestExecution execution) throws IOException {
     var callFactory = WaitingCaller.callFactory(services.manager());
-    if (callFactory == null || !isListed(request)) {
+    URI listedUri = callFactory == null ? null : listedUriOf(request);
+    if (listedUri == null) {
       return execution.execute(request, body);
     }
     ManagedTransaction transaction = services.manager().active();
@@ -62,7 +69,7 @@ public final class JoinInterceptor implements ClientHttpRequestInterceptor {
     request.getHeaders().set(METHOD_HEADER, request.getMethod().name());
     ClientHttpResponse response = null;
     try {
-      response = execution.execute(request, body);
+      response = new TicketSender(services, listedUri).send(request, body, execution);
       List<String> joined = response.getHeaders().getValuesAsList(JoinCall.JOINED_HEADER);
       call.responded(response.getStatusCode().value(), joined);
       if (joined.isEmpty()) {

@@ -17,12 +17,15 @@ record JoinedServices(HandfastTransactionManager manager, List<URI> addresses) {
   }
 
   boolean isListed(URI target) {
-    return addresses.stream()
-        .anyMatch(s -> origin(s).equalsIgnoreCase(origin(target)) && isBelow(s, target));
+    return addresses.stream().anyMatch(s -> hasSameOrigin(s, target) && isBelow(s, target));
+  }
+
+  static boolean hasSameOrigin(URI one, URI other) {
+    return origin(one).equalsIgnoreCase(origin(other));
   }
 
   /** It reads the authority, because URI finds no host in a name with an underscore. */
-  private static String origin(URI address) {
+  static String origin(URI address) {
     String usualPort = "https".equalsIgnoreCase(address.getScheme()) ? ":443$" : ":80$";
     return (address.getScheme() + "://" + address.getRawAuthority()).replaceFirst(usualPort, "");
   }

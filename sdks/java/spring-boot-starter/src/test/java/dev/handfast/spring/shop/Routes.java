@@ -1,6 +1,7 @@
 package dev.handfast.spring.shop;
 
 import dev.handfast.spring.shop.Methods.Work;
+import jakarta.servlet.http.HttpServletResponse;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -31,6 +32,11 @@ class Routes {
   String work() throws Exception {
     work.run();
     return "done";
+  }
+
+  @GetMapping("/stock-gateway")
+  void gateway(HttpServletResponse response) throws Exception {
+    work.run();
   }
 
   @GetMapping("/stock/inner")
