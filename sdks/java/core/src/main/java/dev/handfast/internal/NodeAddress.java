@@ -75,7 +75,7 @@ final class NodeAddress {
       return;
     }
     HttpRequest probe =
-        HttpRequest.newBuilder(URI.create(base + "/healthz")).timeout(PROBE_WITHIN).build();
+        Transport.newRequest().uri(URI.create(base + "/healthz")).timeout(PROBE_WITHIN).build();
     http.sendAsync(probe, head -> new BoundedBody(PROBE_WITHIN))
         .whenComplete(
             (response, failure) -> {

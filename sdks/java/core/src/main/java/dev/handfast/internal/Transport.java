@@ -253,8 +253,16 @@ public final class Transport {
         : backoff.pause();
   }
 
+  /**
+   * An application's client may prefer HTTP/2, as with a balancer that has TLS. The JDK sends no
+   * pings, so all retries would share a dead connection for minutes.
+   */
+  static HttpRequest.Builder newRequest() {
+    return HttpRequest.newBuilder().version(HttpClient.Version.HTTP_1_1);
+  }
+
   private HttpRequest.Builder prepare(NodeRequest request) {
-    HttpRequest.Builder builder = HttpRequest.newBuilder();
+    HttpRequest.Builder builder = newRequest();
     request.headers().forEach(builder::setHeader);
     if (!request.headers().containsKey("traceparent")) {
       trace().forEach(builder::setHeader);

@@ -178,4 +178,13 @@ class ClientTest {
     }
     assertEquals("00-" + trace + "-00f067aa0ba902b7-01", last("traceparent"));
   }
+
+  @Test
+  void anApplicationsClientDoesNotOfferHttp2ToTheNode() {
+    HttpClient http = HttpClient.newBuilder().version(HttpClient.Version.HTTP_2).build();
+    try (FakeService balancer = new FakeService()) {
+      Handfast.builder(balancer.url()).httpClient(http).build().signal("order", "paid", null);
+      assertEquals(null, balancer.requests.getFirst().headers().getFirst("Upgrade"));
+    }
+  }
 }

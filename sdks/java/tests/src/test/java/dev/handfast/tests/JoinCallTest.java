@@ -53,7 +53,7 @@ class JoinCallTest {
     HttpClient http = HttpClient.newHttpClient();
     try (FakeService gateway = new FakeService()) {
       HttpRequest request = HttpRequest.newBuilder(URI.create(gateway.url())).build();
-      for (int status : List.of(307, 409)) {
+      for (int status : List.of(307, 409, 502)) {
         gateway.rule = (exchange, received) -> exchange.sendResponseHeaders(status, -1);
         assertAbortNames(
             "call1", tx -> tx.send(http, request, HttpResponse.BodyHandlers.discarding()));
