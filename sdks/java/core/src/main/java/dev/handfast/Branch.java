@@ -26,17 +26,17 @@ public final class Branch extends Fields {
 
   /** SQL, keys or a reservation, which vote before the decision. */
   public static Branch prepare(String name, String resource) {
-    return of("prepare", name).at(resource);
+    return of("prepare", name).resource(resource);
   }
 
   /** An action that is done at once, and undone after an abort. */
   public static Branch step(String name, String resource) {
-    return of("step", name).at(resource);
+    return of("step", name).resource(resource);
   }
 
   /** A message or call that is sent after the decision, until it succeeds. */
   public static Branch delivery(String name, String resource) {
-    return of("deliver", name).at(resource);
+    return of("deliver", name).resource(resource);
   }
 
   /**
@@ -155,7 +155,7 @@ public final class Branch extends Fields {
     return new Branch(plus(Wire.Branch.DO, call));
   }
 
-  /** What undoes a step. */
+  /** What undoes a step, or a signal that a wait does not use. */
   public Branch undo(Call call) {
     return new Branch(plus(Wire.Branch.UNDO, call));
   }
@@ -300,8 +300,21 @@ public final class Branch extends Fields {
   }
 
   /**
-   * With {@code drop}, a signal that the wait did not take is dropped. Otherwise a late or second
-   * signal from the outbox table is shown to an operator.
+   * Signals for which the expression, such as {@code data.charge}, is the same are repeats. With a
+   * {@link #resource} and an {@link #undo}, each id that the run does not use is undone.
+   */
+  public Branch id(String expression) {
+    return new Branch(plus(Wire.Branch.ID, expression));
+  }
+
+  /** The resource that gets the undo of a wait. */
+  public Branch resource(String name) {
+    return new Branch(plus(Wire.Branch.RESOURCE, name));
+  }
+
+  /**
+   * With {@code drop}, a signal that a wait without an undo did not take is dropped. Otherwise it
+   * is shown to an operator.
    */
   public Branch unused(String choice) {
     return new Branch(plus(Wire.Branch.UNUSED, choice));
@@ -314,10 +327,6 @@ public final class Branch extends Fields {
 
   private static Branch of(String kind, String name) {
     return new Branch(Map.of(Wire.Branch.KIND, kind, Wire.Branch.NAME, name));
-  }
-
-  private Branch at(String resource) {
-    return new Branch(plus(Wire.Branch.RESOURCE, resource));
   }
 
   boolean isStep() {

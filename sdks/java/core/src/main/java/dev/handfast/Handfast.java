@@ -273,7 +273,8 @@ public final class Handfast {
   /**
    * Ends a wait, whose output the data becomes. It is safe to repeat.
    *
-   * @throws ProblemException with the code {@code too_late} if the run no longer waits for it
+   * @throws ProblemException with the code {@code too_late} if the run no longer waits for it, and
+   *     the wait has no undo
    */
   public Receipt signal(String gid, String name, @Nullable Object data) {
     Map<String, Object> body = new HashMap<>(Map.of(Wire.SendSignal.NAME, name));
@@ -317,7 +318,8 @@ public final class Handfast {
         receipt.text(Wire.Receipt.GID),
         receipt.text(Wire.Receipt.BRANCH),
         receipt.text(Wire.Receipt.STATUS),
-        receipt.flag(Wire.Receipt.DIFFERS));
+        receipt.flag(Wire.Receipt.DIFFERS),
+        (String) receipt.get(Wire.Receipt.UNUSED_AS));
   }
 
   Map<String, Object> encode(Fields part) {

@@ -1,5 +1,7 @@
 package dev.handfast;
 
+import org.jspecify.annotations.Nullable;
+
 /**
  * The node's response to a signal or a cancellation.
  *
@@ -7,5 +9,13 @@ package dev.handfast;
  * @param branch the wait or the delivery
  * @param status {@code taken}, {@code kept} if it came early, {@code repeated} or {@code ignored}
  * @param differs whether a repeated signal has other data than the first, which counts
+ * @param unusedAs null, except for a signal that the run will not use: the gid of the transaction
+ *     that runs the wait's undo, or shows the signal to an operator
  */
-public record Receipt(String gid, String branch, String status, boolean differs) {}
+public record Receipt(
+    String gid, String branch, String status, boolean differs, @Nullable String unusedAs) {
+  /** A receipt for a signal that the run uses, or for a cancellation. */
+  public Receipt(String gid, String branch, String status, boolean differs) {
+    this(gid, branch, status, differs, null);
+  }
+}

@@ -8,6 +8,7 @@ import dev.handfast.internal.Wire;
 import dev.handfast.internal.frozen.Nothing;
 import dev.handfast.service.CallHook;
 import dev.handfast.service.Database;
+import dev.handfast.service.ErrorDescriber;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -45,6 +46,9 @@ final class Definition {
   /** The hook of the one worker or handler that has made this definition, or null. */
   volatile CallHook hook;
 
+  /** That of the one worker that has made this definition, or null. */
+  volatile ErrorDescriber describer;
+
   /** Those of the client that serves it. A route has a client only from its registration on. */
   volatile Timings timings = new Timings();
 
@@ -79,7 +83,10 @@ final class Definition {
           readOutputs.add(function);
         }
         functions.put(function.name, function);
+      } else if (branch instanceof Wait<?, ?> wait) {
+        addUndo(wait, fields);
       }
+      checkUndoOfWait(fields);
       Object onExhausted =
           fields.getOrDefault(
               Wire.Branch.ON_EXHAUSTED, saga.defaults.get(Wire.Defaults.ON_EXHAUSTED));
@@ -175,11 +182,9 @@ final class Definition {
   /** Whether a function has accepted the input in every run that reaches the next branch. */
   private boolean followsFunction(Map<String, Object> next) {
     return functions.values().stream()
+        .filter(function -> !(function instanceof Delivery))
         .map(branches::get)
-        .filter(
-            one ->
-                "step".equals(one.get(Wire.Branch.KIND))
-                    && !"continue".equals(one.get(Wire.Branch.ON_REFUSAL)))
+        .filter(one -> !"continue".equals(one.get(Wire.Branch.ON_REFUSAL)))
         .filter(one -> !one.containsKey(Wire.Branch.IF) && !one.containsKey(Wire.Branch.FOR_EACH))
         .anyMatch(
             one ->
@@ -244,6 +249,41 @@ final class Definition {
       retry.put(Wire.Retry.WITHIN_MS, STEP_WITHIN_MS);
       retry.putAll((Map<?, ?>) fields.getOrDefault(Wire.Branch.RETRY, Map.of()));
       fields.put(Wire.Branch.RETRY, retry);
+    }
+  }
+
+  /** The undo is the call of a function after the commit that needs the wait's output. */
+  private void addUndo(Wait<?, ?> wait, Map<String, Object> fields) {
+    String name = wait.name();
+    if (!"wait".equals(fields.get(Wire.Branch.KIND))) {
+      throw mistake("`" + name + "` is no wait: make it with Branch.waiting, or give it to add");
+    } else if (wait.delivery == null) {
+      return;
+    }
+    Map<String, Object> body = new LinkedHashMap<>(Map.of("input", "{{input}}"));
+    body.put("outputs", Map.of(name, templateOf(name, false)));
+    String call = saga.callOf(saga.name(), saga.version(), name);
+    Object undo = Map.of(Wire.CallObject.CALL, call, Wire.CallObject.BODY, body);
+    if (fields.put(Wire.Branch.RESOURCE, saga.resource) != null
+        || fields.put(Wire.Branch.UNDO, undo) != null) {
+      throw mistake(
+          "the undo of `" + name + "` is a function, so a call or `resource` is no option");
+    }
+    if (!addTimeout(fields, Wire.Branch.UNDO_RETRY, wait.delivery.timeout)) {
+      throw mistake("`" + name + "` has an undoTimeout, and `call` in its undoRetry: remove that");
+    }
+    readOutputs.add(wait);
+    functions.put(name, wait.delivery);
+  }
+
+  private void checkUndoOfWait(Map<String, Object> fields) {
+    if ("wait".equals(fields.get(Wire.Branch.KIND))
+        && fields.containsKey(Wire.Branch.UNDO)
+        && !fields.containsKey(Wire.Branch.ID)) {
+      throw mistake(
+          "the wait `%s` has an undo, which runs once for each id of a signal:"
+                  .formatted(fields.get(Wire.Branch.NAME))
+              + " give it an id, as in id(\"data.charge\")");
     }
   }
 
@@ -346,7 +386,8 @@ final class Definition {
 
   /** Returns the branch's {@code for_each}, or null. */
   String listExpressionOf(Output<?> branch) {
-    return (String) branches.get(branch).get(Wire.Branch.FOR_EACH);
+    // The undo of a wait has no branch of its own.
+    return (String) branches.getOrDefault(branch, Map.of()).get(Wire.Branch.FOR_EACH);
   }
 
   Map<String, Object> toTree() {

@@ -26,7 +26,7 @@ public final class Delivery<I> extends SagaFunction<I, Void> {
     void run(Connection connection, SagaCall<I> call) throws Exception;
   }
 
-  private Delivery(Saga<I> saga, Branch plain, Database database, Action<I> action) {
+  Delivery(Saga<I> saga, Branch plain, Database database, Action<I> action) {
     super(saga, plain.name(), plain, Void.class, database);
     this.action = DroppedResult.check(action, plain.name());
   }

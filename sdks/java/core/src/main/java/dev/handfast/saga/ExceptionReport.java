@@ -2,8 +2,9 @@ package dev.handfast.saga;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import dev.handfast.internal.RetryRequest;
+import dev.handfast.internal.Descriptions;
 import dev.handfast.internal.Wire;
+import dev.handfast.service.ErrorDescriber;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Deque;
@@ -23,16 +24,24 @@ final class ExceptionReport {
 
   private ExceptionReport() {}
 
-  /** The reason is null unless the function was stopped. */
-  static Map<String, Object> of(Throwable thrown, StopReason reason) {
-    String message = messageOf(thrown);
+  /** The reason is null unless the function was stopped. The describer may be null too. */
+  static Map<String, Object> of(Throwable thrown, StopReason reason, ErrorDescriber describer) {
+    String type = cut(thrown.getClass().getName(), TYPE_BYTES_MAX);
+    String message =
+        describer == null ? messageOf(thrown) : Descriptions.of(thrown, describer).orElse(null);
+    if (message == null) {
+      return fields(type, "", "");
+    }
     if (reason != null) {
       String stop = "the function was stopped, because " + reason.explanation;
       message = message.isEmpty() ? stop : stop + ": " + message;
     }
-    String type = cut(thrown.getClass().getName(), TYPE_BYTES_MAX);
     message = cut(message, MESSAGE_BYTES_MAX);
-    String stack = stackOf(thrown, BYTES_MAX - bytesOf(type) - bytesOf(message));
+    int stackBytes = BYTES_MAX - bytesOf(type) - bytesOf(message);
+    return fields(type, message, stackOf(thrown, stackBytes, describer == null));
+  }
+
+  private static Map<String, Object> fields(String type, String message, String stack) {
     return Map.of(
         Wire.WorkerException.TYPE,
         type,
@@ -43,14 +52,8 @@ final class ExceptionReport {
   }
 
   /** A request to be called later is no error, and needs no stack. */
-  static Map<String, Object> of(RetryRequest later) {
-    return Map.of(
-        Wire.WorkerException.TYPE,
-        "RetryLater",
-        Wire.WorkerException.MESSAGE,
-        cut(later.message(), MESSAGE_BYTES_MAX),
-        Wire.WorkerException.STACK,
-        "");
+  static Map<String, Object> ofRetryLater(String message) {
+    return fields("RetryLater", cut(message, MESSAGE_BYTES_MAX), "");
   }
 
   private static String messageOf(Throwable thrown) {
@@ -62,7 +65,7 @@ final class ExceptionReport {
   }
 
   /** The exception and its causes share the bytes, so that a deep stack hides no cause. */
-  private static String stackOf(Throwable thrown, int bytes) {
+  private static String stackOf(Throwable thrown, int bytes, boolean hasMessages) {
     List<Throwable> chain =
         new ArrayList<>(
             Stream.iterate(thrown, Objects::nonNull, Throwable::getCause)
@@ -75,7 +78,8 @@ final class ExceptionReport {
     for (int at = 0; at < chain.size(); at++) {
       Throwable one = chain.get(at);
       int share = (bytes - bytesOf(stack.toString())) / (chain.size() - at);
-      String cause = "Caused by: " + one.getClass().getName() + ": " + messageOf(one);
+      String cause =
+          "Caused by: " + one.getClass().getName() + (hasMessages ? ": " + messageOf(one) : "");
       String heading = at == 0 ? "" : cut(cause, share / 2) + "\n";
       stack.append(heading).append(framesOf(one, share - bytesOf(heading)));
     }

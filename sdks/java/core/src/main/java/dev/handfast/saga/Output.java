@@ -9,7 +9,7 @@ import java.util.Map;
  * Stands for the output of a saga's branch. A later function that lists it among its needs reads it
  * with {@link SagaCall#output}, and the caller with {@link Run#output}.
  */
-public abstract sealed class Output<O> permits Output.OfBranch, SagaFunction {
+public abstract sealed class Output<O> permits Output.OfBranch, SagaFunction, Wait {
   final Class<O> type;
 
   Output(Class<O> type) {

@@ -200,8 +200,9 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
     for (JsonObject branch :
         stored.object(Wire.Saga.DEFINITION).objects(Wire.SagaDefinition.BRANCHES)) {
       String step = branch.text(Wire.Branch.NAME);
+      boolean isWait = branch.text(Wire.Branch.KIND).equals("wait");
       Object route =
-          branch.get(Wire.Branch.DO) instanceof Map<?, ?> call
+          branch.get(isWait ? Wire.Branch.UNDO : Wire.Branch.DO) instanceof Map<?, ?> call
               ? call.get(Wire.CallObject.CALL)
               : null;
       if (definitions.values().stream()

@@ -147,7 +147,7 @@ final class ResourceWorker {
       result = call.run();
     } catch (RuntimeException | Error e) {
       // The log has failed, or memory has run out. The lease must not be renewed for ever.
-      result = WorkerResult.failed(call.lease(), e, null);
+      result = WorkerResult.failed(call.lease(), e, null, call.describer());
     }
     timeout.cancel(false);
     synchronized (this) {

@@ -45,7 +45,6 @@ public final class Saga<I> {
   public static final String DEFAULT_PREFIX = "/handfast/sagas";
 
   private static final String DEFAULT_WORKERS = "workers";
-  private static final int QUEUE_CONCURRENCY_MAX = 10_000;
   private static final Pattern NAME = Pattern.compile("(?!\\.\\.?$)[\\w.-]{1,64}");
   private static final Pattern PREFIX = Pattern.compile("(/\\.*[\\w~-][\\w.~-]*)+");
 
@@ -202,7 +201,7 @@ public final class Saga<I> {
         Stream.of(names).map(lock -> sourceOf(lock, "a lock's name")).toList());
   }
 
-  private static String sourceOf(CharSequence text, String place) {
+  static String sourceOf(CharSequence text, String place) {
     if (!(text instanceof Template) && text.toString().contains("{{")) {
       throw new IllegalArgumentException("only a Template can have braces in " + place);
     }
@@ -216,31 +215,19 @@ public final class Saga<I> {
    * @param concurrency 1 to 10,000
    */
   public Saga<I> queue(CharSequence key, int concurrency) {
-    Map<String, Object> queue = new LinkedHashMap<>(queueKey(key));
-    queue.putAll(queueLimit(concurrency));
+    Map<String, Object> queue = new LinkedHashMap<>(QueueOptions.key(key));
+    queue.putAll(QueueOptions.limit(concurrency));
     return set(Wire.SagaDefinition.QUEUE, queue);
   }
 
   /** As {@link #queue(CharSequence, int)}, with one limit for all runs of the saga. */
   public Saga<I> queue(int concurrency) {
-    return set(Wire.SagaDefinition.QUEUE, queueLimit(concurrency));
+    return set(Wire.SagaDefinition.QUEUE, QueueOptions.limit(concurrency));
   }
 
   /** Sets no limit, but makes workers serve the keys in turn. */
   public Saga<I> queue(CharSequence key) {
-    return set(Wire.SagaDefinition.QUEUE, queueKey(key));
-  }
-
-  private static Map<String, Object> queueKey(CharSequence key) {
-    return Map.of(Wire.QueueOptions.KEY, sourceOf(key, "a queue's key"));
-  }
-
-  private static Map<String, Object> queueLimit(int concurrency) {
-    if (concurrency < 1 || concurrency > QUEUE_CONCURRENCY_MAX) {
-      throw new IllegalArgumentException(
-          "the concurrency of a queue must be 1 to " + QUEUE_CONCURRENCY_MAX);
-    }
-    return Map.of(Wire.QueueOptions.CONCURRENCY, (long) concurrency);
+    return set(Wire.SagaDefinition.QUEUE, QueueOptions.key(key));
   }
 
   /**
@@ -368,6 +355,11 @@ public final class Saga<I> {
   /** As {@link #add(Branch)}, for a branch whose output a function needs. */
   public <O> Output<O> add(Branch branch, Class<O> output) {
     return append(new Output.OfBranch<>(Objects.requireNonNull(branch, "branch"), output));
+  }
+
+  /** Appends a {@link Branch#waiting} that can get a function as its undo. */
+  public <O> Wait<I, O> addWait(Branch wait, Class<O> signal) {
+    return append(new Wait<>(this, wait, signal));
   }
 
   private <B extends Output<?>> B append(B branch) {

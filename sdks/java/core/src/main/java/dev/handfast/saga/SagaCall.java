@@ -245,7 +245,7 @@ public final class SagaCall<I> {
     CodecValues values = new CodecValues(codec);
     Function<Object, O> decode = json -> values.read(Json.write(json), branch.type);
     // A refused undo or delivery is stuck, so only a step refuses the default in an output.
-    if (isStep() && branch instanceof Output.OfBranch) {
+    if (isStep() && !(branch instanceof SagaFunction)) {
       return read(name, () -> Defaults.readFixed(tree, decode, values::treeOf, name, definition));
     }
     return read(name, () -> decode.apply(tree));

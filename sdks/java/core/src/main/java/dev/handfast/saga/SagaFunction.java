@@ -50,6 +50,9 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
   /** The name that is reported with a failure of its undo, or null. */
   String undoName;
 
+  /** The same for its do. Only the undo of a wait has one, since the node calls it as a do. */
+  String doName;
+
   private int isolation = Connection.TRANSACTION_NONE;
   private Branch branch;
 

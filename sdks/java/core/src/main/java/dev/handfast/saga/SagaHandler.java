@@ -127,7 +127,7 @@ public final class SagaHandler implements Handler {
   @Override
   public Response handle(Request request) {
     Response response = checked.handle(request);
-    String name = response.status() == 500 ? undoNameOf(request) : null;
+    String name = response.status() == 500 ? functionNameOf(request) : null;
     if (name == null) {
       return response;
     }
@@ -137,14 +137,15 @@ public final class SagaHandler implements Handler {
   }
 
   /** Returns null unless the request is for an undo that has a name. */
-  private String undoNameOf(Request request) {
+  private String functionNameOf(Request request) {
     Matcher path = PATH.matcher(request.target().split("\\?", 2)[0]);
-    if (!path.find() || !"undo".equals(request.headers().apply("Handfast-Call"))) {
+    if (!path.find()) {
       return null;
     }
     Definition definition = definitions.get(path.group(1) + "@" + path.group(2));
     SagaFunction<?, ?> function = definition == null ? null : definition.function(path.group(3));
-    return function == null ? null : function.undoName;
+    boolean isUndo = "undo".equals(request.headers().apply("Handfast-Call"));
+    return function == null ? null : isUndo ? function.undoName : function.doName;
   }
 
   private Response respond(ServiceCall call) throws Exception {

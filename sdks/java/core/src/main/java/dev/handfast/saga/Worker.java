@@ -7,6 +7,7 @@ import dev.handfast.internal.Transport;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.service.CallHook;
 import dev.handfast.service.Database;
+import dev.handfast.service.ErrorDescriber;
 import java.net.InetSocketAddress;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -119,6 +120,14 @@ public final class Worker implements AutoCloseable {
     checkNotStarted();
     Objects.requireNonNull(hook, "hook");
     definitions.values().forEach(definition -> definition.hook = hook);
+    return this;
+  }
+
+  /** Replaces the messages of each function's exception and its causes, before they are sent. */
+  public synchronized Worker describeError(ErrorDescriber describer) {
+    checkNotStarted();
+    Objects.requireNonNull(describer, "describer");
+    definitions.values().forEach(definition -> definition.describer = describer);
     return this;
   }
 

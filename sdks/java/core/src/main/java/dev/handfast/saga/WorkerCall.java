@@ -2,10 +2,12 @@ package dev.handfast.saga;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import dev.handfast.internal.Descriptions;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.RetryRequest;
 import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.Responses;
+import dev.handfast.service.ErrorDescriber;
 import dev.handfast.service.Handler;
 import dev.handfast.service.Service;
 import dev.handfast.service.ServiceCall;
@@ -45,6 +47,11 @@ final class WorkerCall {
 
   long timeoutMs() {
     return fields.number(Wire.WorkerCall.TIMEOUT_MS);
+  }
+
+  /** Returns null if the worker has none. */
+  ErrorDescriber describer() {
+    return definition == null ? null : definition.describer;
   }
 
   boolean isLost() {
@@ -93,11 +100,15 @@ final class WorkerCall {
       boolean needsUndo = function instanceof ExternalStep && !isUndo() && mayHaveRun;
       return WorkerResult.refused(lease(), response.body(), needsUndo);
     }
-    String name = function != null && isUndo() ? function.undoName : null;
+    String name = function == null ? null : isUndo() ? function.undoName : function.doName;
     Optional<RetryRequest> later = RetryRequest.in(failure);
     if (later.isPresent()) {
       LOG.log(Level.DEBUG, () -> this + " asks to be called later: " + later.get().message());
-      return WorkerResult.retryLater(lease(), later.get()).withFunction(name);
+      String message =
+          describer() == null
+              ? later.get().message()
+              : Descriptions.of(failure, describer()).orElse("");
+      return WorkerResult.retryLater(lease(), message, later.get().afterMs()).withFunction(name);
     }
     Throwable thrown =
         failure != null ? failure : new IllegalStateException(new String(response.body(), UTF_8));
@@ -107,7 +118,8 @@ final class WorkerCall {
     } else {
       LOG.log(Level.WARNING, this + " was stopped, because " + reason.explanation, thrown);
     }
-    WorkerResult failed = WorkerResult.failed(lease(), thrown, reason).withFunction(name);
+    WorkerResult failed =
+        WorkerResult.failed(lease(), thrown, reason, describer()).withFunction(name);
     return reason == StopReason.SHUTDOWN ? failed.givenBack() : failed;
   }
 

@@ -3,9 +3,9 @@ package dev.handfast.saga;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.handfast.internal.Json;
-import dev.handfast.internal.RetryRequest;
 import dev.handfast.internal.Wire;
 import dev.handfast.internal.barrier.Outputs;
+import dev.handfast.service.ErrorDescriber;
 import java.lang.System.Logger.Level;
 import java.util.HashMap;
 import java.util.Map;
@@ -51,9 +51,10 @@ record WorkerResult(Map<String, Object> fields) {
             needsUndo));
   }
 
-  /** The reason is null unless the function was stopped. */
-  static WorkerResult failed(String lease, Throwable thrown, StopReason reason) {
-    Object exception = ExceptionReport.of(thrown, reason);
+  /** The reason is null unless the function was stopped. The describer may be null too. */
+  static WorkerResult failed(
+      String lease, Throwable thrown, StopReason reason, ErrorDescriber describer) {
+    Object exception = ExceptionReport.of(thrown, reason, describer);
     return new WorkerResult(
         Map.of(
             Wire.WorkerResult.LEASE,
@@ -64,7 +65,7 @@ record WorkerResult(Map<String, Object> fields) {
             exception));
   }
 
-  static WorkerResult retryLater(String lease, RetryRequest later) {
+  static WorkerResult retryLater(String lease, String message, long afterMs) {
     return new WorkerResult(
         Map.of(
             Wire.WorkerResult.LEASE,
@@ -72,9 +73,9 @@ record WorkerResult(Map<String, Object> fields) {
             Wire.WorkerResult.OUTCOME,
             "failed",
             Wire.WorkerResult.EXCEPTION,
-            ExceptionReport.of(later),
+            ExceptionReport.ofRetryLater(message),
             Wire.WorkerResult.RETRY_AFTER_MS,
-            later.afterMs()));
+            afterMs));
   }
 
   static WorkerResult notStarted(String lease) {
@@ -108,7 +109,8 @@ record WorkerResult(Map<String, Object> fields) {
       var refusal =
           new IllegalStateException(
               "it has refused too late: " + fields.get(Wire.WorkerResult.BODY));
-      return failed(lease(), refusal, StopReason.LOST).with(Wire.WorkerResult.NEEDS_UNDO, true);
+      return failed(lease(), refusal, StopReason.LOST, null)
+          .with(Wire.WorkerResult.NEEDS_UNDO, true);
     }
     return with(Wire.WorkerResult.NEEDS_UNDO, true);
   }
@@ -156,7 +158,7 @@ record WorkerResult(Map<String, Object> fields) {
       return with(Wire.WorkerResult.BODY, Outputs.OMITTED);
     }
     var rejection = new IllegalStateException("the node has rejected the result: " + why);
-    WorkerResult failure = failed(lease(), rejection, null);
+    WorkerResult failure = failed(lease(), rejection, null, null);
     return !isRefusal() && fields.containsKey(Wire.WorkerResult.NEEDS_UNDO)
         ? failure.asLate(false)
         : failure;

@@ -6,6 +6,7 @@ import dev.handfast.Fence;
 import dev.handfast.Handfast;
 import dev.handfast.JsonCodec;
 import dev.handfast.ProblemException;
+import dev.handfast.internal.Descriptions;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.Parent;
@@ -46,6 +47,7 @@ public final class Service {
   private final int bodyBytesMax;
   private final String rootPath;
   private final CallHook hook;
+  private final ErrorDescriber describer;
 
   /** What a service does for a call, in a local transaction that it must not end. */
   @FunctionalInterface
@@ -77,17 +79,19 @@ public final class Service {
       Duration tolerance,
       int bodyBytesMax,
       String rootPath,
-      CallHook hook) {
+      CallHook hook,
+      ErrorDescriber describer) {
     this.keys = keys;
     this.codec = Objects.requireNonNull(codec, "codec");
     this.tolerance = Objects.requireNonNull(tolerance, "tolerance");
     this.bodyBytesMax = bodyBytesMax;
     this.rootPath = rootPath;
     this.hook = hook;
+    this.describer = describer;
   }
 
   private static Service withKeys(List<SecretKeySpec> keys) {
-    return new Service(keys, JsonCodec.detect(), Duration.ofMinutes(5), 2 << 20, "", null);
+    return new Service(keys, JsonCodec.detect(), Duration.ofMinutes(5), 2 << 20, "", null, null);
   }
 
   /**
@@ -105,12 +109,12 @@ public final class Service {
 
   /** Sets the codec for bodies and outputs. The default is {@link JsonCodec#detect()}. */
   public Service withJson(JsonCodec codec) {
-    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook);
+    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook, describer);
   }
 
   /** Sets how far the time of signing may be from now. The default is 5 minutes. */
   public Service withTolerance(Duration tolerance) {
-    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook);
+    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook, describer);
   }
 
   /** Limits the body of a call. The default is 2 MiB. */
@@ -118,7 +122,7 @@ public final class Service {
     if (bodyBytesMax < 0) {
       throw new IllegalArgumentException("the limit of a body cannot be negative");
     }
-    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook);
+    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook, describer);
   }
 
   /**
@@ -129,13 +133,20 @@ public final class Service {
     if (!path.matches("(/[^/?#]+)*/?")) {
       throw new IllegalArgumentException("the root path must be a path such as /shop");
     }
-    return new Service(keys, codec, tolerance, bodyBytesMax, path.replaceFirst("/$", ""), hook);
+    return new Service(
+        keys, codec, tolerance, bodyBytesMax, path.replaceFirst("/$", ""), hook, describer);
   }
 
   /** Returns a copy with a hook around the work of each step, and each function of a saga. */
   public Service aroundCall(CallHook hook) {
     Objects.requireNonNull(hook, "hook");
-    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook);
+    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook, describer);
+  }
+
+  /** Returns a copy that sends the node a text for each exception. By default it sends none. */
+  public Service describeError(ErrorDescriber describer) {
+    Objects.requireNonNull(describer, "describer");
+    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook, describer);
   }
 
   /** The hook of {@link #aroundCall}. */
@@ -262,9 +273,16 @@ public final class Service {
                   headers.apply("Handfast-Transaction"),
                   headers.apply("Handfast-Attempt"));
       LOG.log(Level.ERROR, failure, e);
-      // The node stores and shows the body, so the exception's text stays here.
-      return Responses.failed(500, "handler_failed", "See the service's log.");
+      return Responses.failed(500, "handler_failed", describe(e));
     }
+  }
+
+  /** The node stores and shows the text, so by default that of the exception stays here. */
+  private String describe(Throwable thrown) {
+    if (describer == null) {
+      return "See the service's log.";
+    }
+    return Descriptions.of(thrown, describer).orElse(thrown.getClass().getName());
   }
 
   private Work hooked(Work work) {

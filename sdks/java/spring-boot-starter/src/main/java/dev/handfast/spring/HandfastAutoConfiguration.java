@@ -11,6 +11,7 @@ import dev.handfast.saga.Saga;
 import dev.handfast.saga.SagaHandler;
 import dev.handfast.saga.Worker;
 import dev.handfast.service.CallHook;
+import dev.handfast.service.ErrorDescriber;
 import dev.handfast.service.Service;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -224,13 +225,20 @@ public final class HandfastAutoConfiguration {
   @ConditionalOnMissingBean
   @ConditionalOnProperty("handfast.signing-secret")
   static Service handfastService(
-      HandfastProperties properties, JsonCodec codec, ObjectProvider<CallHook> hooks) {
+      HandfastProperties properties,
+      JsonCodec codec,
+      ObjectProvider<CallHook> hooks,
+      ObjectProvider<ErrorDescriber> describers) {
     String old = properties.oldSigningSecret();
     String[] others = old == null || old.isBlank() ? new String[0] : new String[] {old};
     Service service =
         Service.signed(properties.signingSecret(), others)
             .withJson(codec)
             .withRootPath(properties.rootPath());
+    ErrorDescriber describer = describers.getIfAvailable();
+    if (describer != null) {
+      service = service.describeError(describer);
+    }
     CallHook hook = hooks.getIfAvailable();
     return hook == null ? service : service.aroundCall(hook);
   }
@@ -253,7 +261,8 @@ public final class HandfastAutoConfiguration {
       ObjectProvider<Handfast> client,
       List<Saga<?>> sagas,
       HandfastProperties properties,
-      ObjectProvider<CallHook> hooks) {
+      ObjectProvider<CallHook> hooks,
+      ObjectProvider<ErrorDescriber> describers) {
     List<Saga<?>> inWorkers = sagas.stream().filter(Saga::runsInWorkers).toList();
     if (inWorkers.isEmpty()) {
       return null;
@@ -264,6 +273,7 @@ public final class HandfastAutoConfiguration {
     Worker worker =
         Worker.of(client.getObject(), inWorkers).concurrency(properties.worker().concurrency());
     hooks.ifAvailable(worker::aroundCall);
+    describers.ifAvailable(worker::describeError);
     String healthAddress = properties.worker().healthAddress();
     if (healthAddress != null && !healthAddress.isEmpty()) {
       worker.healthAddress(healthAddress);

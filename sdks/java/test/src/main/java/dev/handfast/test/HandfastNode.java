@@ -2,6 +2,7 @@ package dev.handfast.test;
 
 import dev.handfast.Handfast;
 import dev.handfast.ProblemException;
+import dev.handfast.RunFilter;
 import dev.handfast.internal.Backoff;
 import dev.handfast.internal.Edition;
 import dev.handfast.internal.Internals;
@@ -177,6 +178,8 @@ public final class HandfastNode
    *
    * <p>If the node reads an outbox table, this first waits for up to 10 s until the run appears.
    *
+   * <p>It also settles the transactions that undo the signals which this one has not used.
+   *
    * @return the state, such as {@code committed} or {@code running}
    */
   public String settle(String gid) {
@@ -193,6 +196,14 @@ public final class HandfastNode
   }
 
   private String settle(String gid, boolean skipsTime) {
+    String state = settleOne(gid, skipsTime);
+    // The node gives this label to the transaction of an unused signal.
+    RunFilter unused = RunFilter.create().label("for", gid).state("open");
+    client().listRuns(unused).forEach(undo -> settleOne(undo.gid(), skipsTime));
+    return state;
+  }
+
+  private String settleOne(String gid, boolean skipsTime) {
     Backoff backoff = new Backoff(Duration.ofMillis(2), WITHIN);
     ProgressReader reader = new ProgressReader(client(), () -> advanceBy(0));
     if (readsOutbox()) {

@@ -45,7 +45,8 @@ record Branches(boolean isLiteral) {
         switch (fields.text("kind")) {
           case "step" -> Branch.step(name, resource);
           case "deliver" -> Branch.delivery(name, resource);
-          case "wait" -> Branch.waiting(name);
+          case "wait" ->
+              resource.isEmpty() ? Branch.waiting(name) : Branch.waiting(name).resource(resource);
           default -> Branch.prepare(name, resource);
         };
     return fill(branch, fields, Set.of("name", "resource", "kind"));

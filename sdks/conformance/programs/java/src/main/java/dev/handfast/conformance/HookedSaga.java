@@ -146,6 +146,10 @@ final class HookedSaga {
         return delivery.needs(needs).with(options);
       }
       default -> {
+        if (fields.text("kind").equals("wait") && fields.flag("undo")) {
+          Branch wait = reader.fill(Branch.waiting(name), fields, Set.of("name", "kind", "undo"));
+          return saga.addWait(wait, Object.class).undo(database, function::undoSignal);
+        }
         return saga.add(reader.branch(fields), Object.class);
       }
     }
@@ -165,6 +169,12 @@ final class HookedSaga {
     void undo(Connection connection, SagaCall<Order> call, Object output) throws Exception {
       Map<String, Object> given = describe("undo", call);
       given.put("output", output);
+      obey(connection, given);
+    }
+
+    void undoSignal(Connection connection, SagaCall<Order> call, Object signal) throws Exception {
+      Map<String, Object> given = describe("undo", call);
+      given.put("outputs", Map.of(fields.text("name"), signal));
       obey(connection, given);
     }
 

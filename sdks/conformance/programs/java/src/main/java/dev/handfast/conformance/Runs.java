@@ -75,15 +75,13 @@ final class Runs {
   }
 
   private static Object shown(Receipt receipt) {
-    return Map.of(
-        "gid",
-        receipt.gid(),
-        "branch",
-        receipt.branch(),
-        "status",
-        receipt.status(),
-        "differs",
-        receipt.differs());
+    Map<String, Object> shown =
+        new HashMap<>(Map.of("gid", receipt.gid(), "branch", receipt.branch()));
+    shown.putAll(Map.of("status", receipt.status(), "differs", receipt.differs()));
+    if (receipt.unusedAs() != null) {
+      shown.put("unused_as", receipt.unusedAs());
+    }
+    return shown;
   }
 
   /** Asks the node for the names of the steps, which an application knows. */

@@ -3,14 +3,18 @@ package dev.handfast.spring.worker;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.handfast.AbortedException;
 import dev.handfast.Handfast;
+import dev.handfast.PausedException;
+import dev.handfast.Retry;
 import dev.handfast.internal.Internals;
 import dev.handfast.saga.Run;
 import dev.handfast.saga.Saga;
 import dev.handfast.saga.Worker;
 import dev.handfast.service.CallHook;
+import dev.handfast.service.ErrorDescriber;
 import dev.handfast.service.Refused;
 import dev.handfast.test.HandfastNode;
 import java.io.IOException;
@@ -70,6 +74,19 @@ class WorkerApplicationTest {
     }
 
     @Bean
+    ErrorDescriber describer() {
+      return thrown -> "the letter is lost";
+    }
+
+    @Bean
+    Saga<Letter> lose() {
+      Saga<Letter> saga = Saga.of("lose", 1, Letter.class);
+      saga.external("send", Integer.class, call -> Integer.parseInt("12 Elm Street"))
+          .with(step -> step.compensation("easy").retry(Retry.create().attempts(1)));
+      return saga;
+    }
+
+    @Bean
     Saga<Letter> welcome(Mailer mailer) {
       Saga<Letter> saga = Saga.of("welcome", 1, Letter.class);
       saga.external("send", String.class, call -> mailer.send(call.input(), call.key()));
@@ -121,6 +138,18 @@ class WorkerApplicationTest {
     }
     assertEquals(List.of("undone", "told"), mailer.after);
     assertEquals(List.of("do send", "undo send", "do tell"), mailer.hooked);
+  }
+
+  @Test
+  void aBeanDescribesTheExceptionsOfTheWorker() {
+    try (var _ = application.run()) {
+      Saga<Letter> lose = new Application().lose();
+      PausedException paused =
+          assertThrows(
+              PausedException.class,
+              () -> lose.submit(node.client(), "lose-1", new Letter("x")).await());
+      assertTrue(paused.getMessage().contains("the letter is lost"), paused.getMessage());
+    }
   }
 
   @Test
