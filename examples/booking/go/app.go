@@ -20,6 +20,7 @@ var (
 	textForm = regexp.MustCompile(`^[^\x00-\x1f]{1,64}$`)
 
 	errNoSuchSeat = errors.New("`seat`: there is no such seat")
+	errNoBooking  = errors.New("there is no such booking")
 	errNotOpen    = errors.New("no open booking has this id")
 )
 
@@ -27,6 +28,7 @@ func (o *office) serve(ctx context.Context, address string) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /bookings", o.book)
 	mux.HandleFunc("POST /bookings/{id}/cancel", o.cancel)
+	mux.HandleFunc("POST /bookings/{id}/payments", o.receivePayment)
 	mux.HandleFunc("GET /bookings/{id}", o.showBooking)
 	mux.HandleFunc("GET /free-seats", o.showFreeSeats)
 	// `book` is safe to run again, so it may run after a failure, and while the node is down.
@@ -132,6 +134,40 @@ func (o *office) saveCancellation(ctx context.Context, db pgx.Tx, id string) err
 	return o.hf.WithCommit(db).Cancel(ctx, "booking-"+id, "the customer has cancelled")
 }
 
+// receivePayment is the provider's webhook. The node recognises a repeat by its charge.
+func (o *office) receivePayment(w http.ResponseWriter, r *http.Request) {
+	id := strings.ToLower(r.PathValue("id"))
+	if !uuidForm.MatchString(id) {
+		refuse(w, http.StatusBadRequest, "a booking's id is a UUID")
+		return
+	}
+	var paid payment
+	if json.NewDecoder(r.Body).Decode(&paid) != nil || !textForm.MatchString(paid.Charge) {
+		const detail = "`charge` must be 1 to 64 characters, without controls"
+		refuse(w, http.StatusUnprocessableEntity, detail)
+		return
+	}
+	save := func(db pgx.Tx) error { return o.savePayment(r.Context(), db, id, paid) }
+	switch err := pgx.BeginFunc(r.Context(), o.pool, save); {
+	case errors.Is(err, errNoBooking):
+		refuse(w, http.StatusNotFound, errNoBooking.Error())
+	case err != nil:
+		fail(w, err)
+	default:
+		respond(w, http.StatusAccepted, map[string]string{"id": id})
+	}
+}
+
+func (o *office) savePayment(ctx context.Context, db pgx.Tx, id string, paid payment) error {
+	err := db.QueryRow(ctx, "SELECT FROM bookings WHERE id = $1", id).Scan()
+	if errors.Is(err, pgx.ErrNoRows) {
+		return errNoBooking
+	} else if err != nil {
+		return err
+	}
+	return o.hf.WithCommit(db).Signal(ctx, "booking-"+id, "payment", paid)
+}
+
 func (o *office) showBooking(w http.ResponseWriter, r *http.Request) {
 	id := strings.ToLower(r.PathValue("id"))
 	if !uuidForm.MatchString(id) {
@@ -143,7 +179,7 @@ func (o *office) showBooking(w http.ResponseWriter, r *http.Request) {
 		"SELECT id::text, customer, seat, status, reason FROM bookings WHERE id = $1::uuid", id)
 	switch booking, err := pgx.CollectOneRow(rows, pgx.RowToMap); {
 	case errors.Is(err, pgx.ErrNoRows):
-		refuse(w, http.StatusNotFound, "there is no such booking")
+		refuse(w, http.StatusNotFound, errNoBooking.Error())
 	case err != nil:
 		fail(w, err)
 	default:

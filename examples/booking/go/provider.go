@@ -28,6 +28,11 @@ func (p cardProvider) refund(ctx context.Context, key string) error {
 	return p.post(ctx, "/refunds", "", map[string]any{"key": key}, nil)
 }
 
+// refundTransfer is safe to repeat.
+func (p cardProvider) refundTransfer(ctx context.Context, charge string) error {
+	return p.post(ctx, "/refunds", "", map[string]any{"charge": charge}, nil)
+}
+
 func (p cardProvider) post(ctx context.Context, path, key string, body, into any) error {
 	text, err := json.Marshal(body)
 	if err != nil {

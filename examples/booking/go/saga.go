@@ -18,6 +18,11 @@ type bookingInput struct {
 	Card     string `json:"card"`
 }
 
+// payment is the provider's report of a bank transfer.
+type payment struct {
+	Charge string `json:"charge"`
+}
+
 type bookingCall = handfast.SagaCall[bookingInput]
 
 // declareSaga is for both programs: the application starts runs, and the worker runs the functions.
@@ -49,16 +54,29 @@ func declareSaga(
 	refund := func(ctx context.Context, call *bookingCall, _ *string) error {
 		return provider.refund(ctx, call.Key)
 	}
-	charged := handfast.WorkerStep(saga, handfast.Branch{Name: "charge"}, charge, refund, quoted)
+	charging := handfast.Branch{Name: "charge", If: "input.card != 'transfer'"}
+	charged := handfast.WorkerStep(saga, charging, charge, refund, quoted)
+
+	// It gets each transfer that buys no ticket: a late one, a second one, or that of an abort.
+	refundTransfer := func(ctx context.Context, _ *bookingCall, transfer payment) error {
+		return provider.refundTransfer(ctx, transfer.Charge)
+	}
+	paid := handfast.WorkerWaitWithUndo(saga, handfast.Branch{
+		Name: "paid", If: "input.card == 'transfer'",
+		Signal: "payment", Within: 15 * time.Minute, ID: "data.charge",
+	}, refundTransfer)
 
 	issue := func(ctx context.Context, db pgx.Tx, call *bookingCall) (any, error) {
 		chargeID, _ := charged.Get(call)
+		if transfer, ok := paid.Get(call); ok {
+			chargeID = transfer.Charge
+		}
 		_, err := db.Exec(ctx, "INSERT INTO tickets (booking, seat, charge) VALUES ($1, $2, $3)",
 			call.Input.ID, call.Input.Seat, chargeID)
 		return nil, err
 	}
 	issuing := handfast.Branch{Name: "issue", Retry: handfast.Retry{Attempts: 3}}
-	handfast.TransactionStep(saga, database, issuing, issue, revoke, charged)
+	handfast.TransactionStep(saga, database, issuing, issue, revoke, charged, paid)
 
 	handfast.AddBranch[any](saga, handfast.Branch{
 		Name: "record", Kind: handfast.Deliver, Resource: "events",
@@ -78,15 +96,9 @@ func declareSaga(
 }
 
 func quote(ctx context.Context, db pgx.Tx, call *bookingCall) (price int, err error) {
-	var isCancelled, isTaken bool
-	err = db.QueryRow(ctx, `SELECT price, status = 'cancelling',
-			EXISTS (SELECT FROM tickets WHERE seat = seats.id)
-		FROM bookings JOIN seats ON seats.id = seat WHERE bookings.id = $1`,
-		call.Input.ID).Scan(&price, &isCancelled, &isTaken)
-	// A run can leave its queue before the node has read its cancellation.
-	if isCancelled {
-		return 0, handfast.Refuse("cancelled")
-	}
+	var isTaken bool
+	err = db.QueryRow(ctx, `SELECT price, EXISTS (SELECT FROM tickets WHERE seat = seats.id)
+		FROM seats WHERE id = $1`, call.Input.Seat).Scan(&price, &isTaken)
 	if isTaken {
 		return 0, handfast.Refuse("seat taken")
 	}

@@ -20,6 +20,9 @@ import org.springframework.context.annotation.Configuration;
 class BookingSaga {
   record Input(UUID id, String customer, String seat, String card) {}
 
+  /** The provider's report of a bank transfer. */
+  record Payment(String charge) {}
+
   @Bean
   Saga<Input> booking(DataSource source, Tickets tickets, CardProvider provider) {
     Database db = Database.of(source);
@@ -41,11 +44,23 @@ class BookingSaga {
                 String.class,
                 call -> provider.charge(call.input().card(), call.output(quote), call.key()))
             .needs(quote)
+            .with(step -> step.onlyIf("input.card != 'transfer'"))
             // By the key, because the charge's id is unknown if the provider's response was lost.
             .undo("refund", call -> provider.refund(call.key()));
 
-    saga.transaction("issue", db, (sql, call) -> tickets.issue(call.input(), call.output(charge)))
-        .needs(charge)
+    var paid =
+        saga.addWait(transfer(), Payment.class)
+            // It gets each transfer that buys no ticket: a late or second one, or that of an abort.
+            .undo("refundTransfer", (call, payment) -> provider.refundTransfer(payment.charge()));
+
+    saga.transaction(
+            "issue",
+            db,
+            (sql, call) -> {
+              var transfer = call.findOutput(paid).map(Payment::charge);
+              tickets.issue(call.input(), transfer.orElseGet(() -> call.output(charge)));
+            })
+        .needs(charge, paid)
         .with(step -> step.retry(Retry.create().attempts(3)))
         .undo("revoke", (sql, call, nothing) -> tickets.revoke(call.input()));
 
@@ -53,6 +68,14 @@ class BookingSaga {
     saga.afterCommit("confirm", db, (sql, call) -> tickets.confirm(call.input()));
     saga.afterAbort("reject", db, (sql, call) -> tickets.reject(call.input(), reasonOf(call)));
     return saga;
+  }
+
+  private static Branch transfer() {
+    return Branch.waiting("paid")
+        .onlyIf("input.card == 'transfer'")
+        .signal("payment")
+        .within(Duration.ofMinutes(15))
+        .id("data.charge");
   }
 
   private static Message ticketIssued() {

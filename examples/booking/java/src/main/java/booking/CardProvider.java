@@ -41,6 +41,11 @@ class CardProvider {
     post("/refunds").body(Map.of("key", key)).retrieve().toBodilessEntity();
   }
 
+  /** It is safe to repeat. */
+  void refundTransfer(String charge) {
+    post("/refunds").body(Map.of("charge", charge)).retrieve().toBodilessEntity();
+  }
+
   private RestClient.RequestBodySpec post(String path) {
     return http.post().uri(path).contentType(MediaType.APPLICATION_JSON);
   }

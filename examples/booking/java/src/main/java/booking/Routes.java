@@ -1,6 +1,7 @@
 package booking;
 
 import booking.BookingSaga.Input;
+import booking.BookingSaga.Payment;
 import dev.handfast.WithCommit;
 import dev.handfast.saga.Saga;
 import java.util.HashMap;
@@ -81,6 +82,19 @@ class Routes {
       throw new ResponseStatusException(HttpStatus.CONFLICT, "no open booking has this id");
     }
     withCommit.cancel("booking-" + id, "the customer has cancelled");
+    return Map.of("id", id);
+  }
+
+  /** The provider's webhook. The node recognises a repeat by its charge. */
+  @PostMapping("/bookings/{id}/payments")
+  @ResponseStatus(HttpStatus.ACCEPTED)
+  @Transactional
+  Map<String, UUID> receivePayment(@PathVariable UUID id, @RequestBody Payment payment) {
+    checked("charge", payment.charge());
+    if (db.sql("SELECT id FROM bookings WHERE id = ?").param(id).query().listOfRows().isEmpty()) {
+      throw new ResponseStatusException(HttpStatus.NOT_FOUND, "there is no such booking");
+    }
+    withCommit.signal("booking-" + id, "payment", payment);
     return Map.of("id", id);
   }
 

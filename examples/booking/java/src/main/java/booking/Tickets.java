@@ -15,11 +15,6 @@ class Tickets {
   }
 
   int quote(Input input) {
-    // A run can leave its queue before the node has read its cancellation.
-    String cancelled = "SELECT status = 'cancelling' FROM bookings WHERE id = ?";
-    if (db.sql(cancelled).param(input.id()).query(Boolean.class).single()) {
-      throw new Refused("cancelled");
-    }
     String free = "SELECT price FROM seats WHERE id = ? AND id NOT IN (SELECT seat FROM tickets)";
     return db.sql(free)
         .param(input.seat())
