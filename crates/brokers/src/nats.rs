@@ -31,8 +31,10 @@ const PORT: u16 = 4222;
 
 pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Broker>, String> {
     let address = Address::parse(&settings.url, PORT)?;
-    if !address.path.is_empty() || !address.options.is_empty() {
-        return Err("an address of NATS ends with its hosts: remove what follows them".into());
+    if !address.path.is_empty() || address.options.iter().any(|it| !is_handshake_first(it)) {
+        return Err("after its hosts, an address of NATS may have only `?handshake_first=true`: \
+                    remove the rest"
+            .into());
     }
     if address.user.is_some() && settings.secret.is_none() && address.secret(&settings)?.is_none() {
         return Err("the address has a user but no password: give one, or give a token as the \
@@ -44,6 +46,11 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Broker>, String> {
     }
     let (shared, links) = Default::default();
     Ok(Arc::new(Nats { settings, address, shared, links }))
+}
+
+/// Whether an option of the address says that the server begins with TLS.
+fn is_handshake_first((name, value): &(String, String)) -> bool {
+    name == "handshake_first" && value == "true"
 }
 
 struct Nats {

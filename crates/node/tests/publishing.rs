@@ -141,7 +141,7 @@ fn wrong_settings_of_a_broker_keep_the_node_from_starting() {
         (kafka, "headers", "a: b", "remove it"),
         (amqp, "lock_timeout_ms", "1", "remove it"),
         (nats, "ca_file", "no-such.pem", "No such file"),
-        (nats, "url", "nats://127.0.0.1:1/subject", "ends with its hosts"),
+        (nats, "url", "nats://127.0.0.1:1/subject", "after its hosts"),
         (amqp, "url", "amqp://127.0.0.1:1?auth_mechanism=external", "certificate"),
     ] {
         let key = format!("resources.bus.{field}");

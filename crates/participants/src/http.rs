@@ -62,7 +62,7 @@ pub(crate) fn open(
     settings: Settings,
     claimant: &Claimant,
 ) -> Result<Arc<dyn Participant>, String> {
-    let tls = tls::client_config(&settings, None)?;
+    let tls = tls::client_config(&settings)?;
     let connections = settings.connections_max.max(2);
     let caller = Caller::of(&settings, tls.clone(), connections)?;
     let readers = Readers::new(Caller::of(&settings, tls.clone(), READERS_MAX)?);
@@ -77,7 +77,7 @@ pub(crate) fn open(
 /// # Errors
 /// What is wrong with the settings, without secrets.
 pub fn caller(settings: &Settings, connections_max: usize) -> Result<Caller, String> {
-    tls::client_config(settings, None)
+    tls::client_config(settings)
         .and_then(|tls| Caller::of(settings, tls, connections_max))
         .map_err(|why| format!("resource `{}`: {why}", settings.name))
 }

@@ -178,15 +178,10 @@ impl ServiceSettings {
 /// Makes the adapter. Does not connect yet.
 pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
     let service = &settings.service;
-    let identity = match (&service.certificate_file, &service.key_file) {
-        (None, None) => None,
-        (Some(_), Some(_)) if settings.url.starts_with("service+http://") => {
-            return Err("a client certificate is shown over `service+https` only".into());
-        }
-        (Some(certificate), Some(key)) => Some((&**certificate, &**key)),
-        _ => return Err("a client certificate needs both its file and its key's".into()),
-    };
-    let tls = tls::client_config(&settings, identity)?;
+    if service.certificate_file.is_some() && settings.url.starts_with("service+http://") {
+        return Err("a client certificate is shown over `service+https` only".into());
+    }
+    let tls = tls::client_config(&settings)?;
     let proxy = service.proxy.as_ref();
     let caller = Caller::of(&settings, tls.clone(), settings.connections_max)?.through(proxy);
     let credentials = &caller.credentials;

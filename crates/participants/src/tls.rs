@@ -28,17 +28,16 @@ pub fn trusting(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
     Ok(verifying(ca_file)?.with_no_client_auth())
 }
 
-/// As [`trusting`], for a participant. `identity` is a client certificate to present: its file, and
-/// that of its private key.
-pub(crate) fn client_config(
-    settings: &Settings,
-    identity: Option<(&Path, &Path)>,
-) -> Result<ClientConfig, String> {
+/// As [`trusting`], for a participant, with its client certificate.
+pub(crate) fn client_config(settings: &Settings) -> Result<ClientConfig, String> {
     let verifying =
         verifying(settings.ca_file.as_deref()).map_err(|why| format!("ca_file: {why}"))?;
-    let Some((certificate_file, key_file)) = identity else {
-        return Ok(verifying.with_no_client_auth());
-    };
+    let (certificate_file, key_file) =
+        match (&settings.service.certificate_file, &settings.service.key_file) {
+            (None, None) => return Ok(verifying.with_no_client_auth()),
+            (Some(certificate), Some(key)) => (certificate, key),
+            _ => return Err("a client certificate needs both its file and its key's".into()),
+        };
     let chain = certificates(certificate_file)?;
     let key = PrivateKeyDer::from_pem_slice(&read(key_file)?)
         .map_err(|why| format!("{} holds no private key: {why}", key_file.display()))?;
@@ -47,17 +46,40 @@ pub(crate) fn client_config(
         .map_err(|why| format!("{} cannot be shown: {why}", certificate_file.display()))
 }
 
-pub(crate) fn database_config(settings: &Settings) -> Result<ClientConfig, String> {
-    for_database(settings.tls, settings.ca_file.as_deref())
+/// The configuration for a database resource, or `None` without TLS. With a `ca_file` it accepts
+/// the certificates that libpq accepts.
+pub(crate) fn database_config(settings: &Settings) -> Result<Option<ClientConfig>, String> {
+    match (settings.tls, &settings.service.certificate_file) {
+        (TlsMode::Off, None) => Ok(None),
+        (TlsMode::Off, Some(_)) => Err("client_cert_file needs TLS, but tls is off, as is the \
+                                        default for this machine; set tls = \"verify\""
+            .into()),
+        (mode, _) => {
+            as_libpq(client_config(settings)?, mode, settings.ca_file.as_deref()).map(Some)
+        }
+    }
 }
 
-/// The configuration for a database. With a `ca_file` it accepts the certificates that libpq
-/// accepts.
+/// The configuration for a cluster's store.
 ///
 /// # Errors
 /// The file cannot be used, or is needed and missing.
-pub fn for_database(mode: TlsMode, ca_file: Option<&Path>) -> Result<ClientConfig, String> {
-    let mut config = trusting(ca_file).map_err(|why| format!("ca_file: {why}"))?;
+pub fn for_store(mode: TlsMode, ca_file: Option<&Path>) -> Result<ClientConfig, String> {
+    let config = trusting(ca_file).map_err(|why| format!("ca_file: {why}"))?;
+    as_libpq(config, mode, ca_file).map(naming_postgres)
+}
+
+/// With `sslnegotiation=direct`, a server refuses a client that does not name its protocol.
+pub(crate) fn naming_postgres(mut config: ClientConfig) -> ClientConfig {
+    config.alpn_protocols = vec![b"postgresql".into()];
+    config
+}
+
+fn as_libpq(
+    mut config: ClientConfig,
+    mode: TlsMode,
+    ca_file: Option<&Path>,
+) -> Result<ClientConfig, String> {
     let checks_name = mode != TlsMode::VerifyCa;
     match ca_file {
         Some(path) => {

@@ -39,9 +39,7 @@ impl Address {
         let location = format!("the store postgres://{names}/{database} (schema {schema})");
         let tls = match mode {
             TlsMode::Off => None,
-            _ => {
-                Some(MakeRustlsConnect::new(tls::for_database(mode, settings.ca_file.as_deref())?))
-            }
+            _ => Some(MakeRustlsConnect::new(tls::for_store(mode, settings.ca_file.as_deref())?)),
         };
         Ok(Self { hosts, tls, location })
     }

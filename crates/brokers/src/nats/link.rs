@@ -60,7 +60,11 @@ impl Link {
                 told.send_modify(|health| health.note(event));
                 std::future::ready(())
             });
-        if tls::is_wanted(settings) {
+        let begins_with_tls = address.options.iter().any(super::is_handshake_first);
+        if begins_with_tls {
+            options = options.tls_first();
+        }
+        if begins_with_tls || tls::is_wanted(settings) {
             let config = tls::config(settings).map_err(Failure::Unavailable)?;
             options = options.require_tls(true).tls_client_config(config);
         }

@@ -3,6 +3,7 @@
 use std::{
     collections::HashMap,
     fmt, io,
+    panic::AssertUnwindSafe,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -10,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
 use handfast_core::vote::{Cause::Passing, Refusal};
 use mysql_async::{
     Conn, DriverError, Error, IoError, Opts, OptsBuilder, SslOpts, prelude::Queryable,
@@ -46,9 +48,9 @@ pub(super) struct Address {
     pub(super) place: String,
     /// Read for each new connection; wins over a password in the address.
     secret: Option<Secret>,
-    /// The rules for a certificate that the driver refuses; only with a `ca_file`.
+    /// The rules for certificates that the driver refuses; only with a `ca_file` or one of ours.
     tls: Option<Arc<ClientConfig>>,
-    /// Whether the driver has refused the server's certificate.
+    /// Whether the driver has refused the server's certificate, or we show one.
     needs_tunnel: AtomicBool,
     pub(super) connect_timeout: Duration,
     is_closed: AtomicBool,
@@ -118,11 +120,11 @@ impl Address {
             secret.read()?;
         }
         let (secret, connect_timeout) = (settings.secret.clone(), settings.connect_timeout);
-        let tls = match (settings.tls, &settings.ca_file) {
-            (TlsMode::Off, _) | (TlsMode::Verify, None) => None,
-            _ => Some(Arc::new(tls::database_config(settings)?)),
-        };
-        let (needs_tunnel, is_closed) = (AtomicBool::new(false), AtomicBool::new(false));
+        // The driver reads only some kinds of private keys.
+        let has_certificate = settings.service.certificate_file.is_some();
+        let tls = tls::database_config(settings)?.map(Arc::new);
+        let tls = tls.filter(|_| has_certificate || settings.ca_file.is_some());
+        let (needs_tunnel, is_closed) = (AtomicBool::new(has_certificate), AtomicBool::new(false));
         let opts = opts(settings)?;
         let server = place(opts.ip_or_hostname(), opts.tcp_port());
         let place = format!("{server}/{}", opts.db_name().unwrap_or_default());
@@ -153,7 +155,13 @@ impl Address {
             let refused = |why| refusal(refusal::LOGIN_REFUSED, Passing, why);
             opts = opts.pass(Some(secret.read().map_err(refused)?));
         }
-        self.in_time(self.log_in(opts.into())).await
+        // The driver panics at some ways to log in, and that must not end the node.
+        let login = AssertUnwindSafe(self.in_time(self.log_in(opts.into())));
+        login.catch_unwind().await.unwrap_or_else(|_| {
+            let why = "the driver failed during the login; give the user another authentication \
+                       plugin, or use TLS";
+            Err(refusal(refusal::LOGIN_REFUSED, Passing, why))
+        })
     }
 
     async fn log_in(&self, opts: Opts) -> Result<Conn, Error> {

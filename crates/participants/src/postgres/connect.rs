@@ -80,10 +80,8 @@ impl Connector {
                 TlsMode::Off => SslMode::Disable,
                 TlsMode::Verify | TlsMode::VerifyCa => SslMode::Require,
             });
-        let tls = match settings.tls {
-            TlsMode::Off => None,
-            _ => Some(MakeRustlsConnect::new(tls::database_config(settings)?)),
-        };
+        let tls =
+            tls::database_config(settings)?.map(tls::naming_postgres).map(MakeRustlsConnect::new);
         let hosts = config.get_hosts();
         if tls.is_none() && !hosts.is_empty() && hosts.iter().all(|it| matches!(it, Host::Tcp(_))) {
             // Only so does the driver hand out its socket, and without a word to the server.
@@ -186,6 +184,16 @@ fn adapted(url: &str, tls: TlsMode) -> Result<String, String> {
     for part in query.split('&') {
         match part.split_once('=') {
             Some(("sslmode", mode)) => judge_sslmode(mode, tls)?,
+            Some(("sslrootcert", "system")) => {
+                return Err(
+                    "the address has sslrootcert=system; leave it out to trust the public \
+                            authorities, or name the system's bundle in ca_file"
+                        .into(),
+                );
+            }
+            Some(("sslrootcert", _)) => return Err(is_a_setting("sslrootcert", "ca_file")),
+            Some(("sslcert", _)) => return Err(is_a_setting("sslcert", "client_cert_file")),
+            Some(("sslkey", _)) => return Err(is_a_setting("sslkey", "client_key_file")),
             Some(("session_role", _)) => drop(session_role(url)?),
             Some(("schema", _)) if query.contains("options=") => {
                 return Err("the address has `schema` beside `options`: put the search path into \
@@ -206,6 +214,10 @@ fn adapted(url: &str, tls: TlsMode) -> Result<String, String> {
     }
     let sign = if kept.is_empty() { "" } else { "?" };
     Ok(format!("{address}{sign}{}", kept.join("&")))
+}
+
+fn is_a_setting(parameter: &str, setting: &str) -> String {
+    format!("the address has {parameter}; leave it out, and name that file in {setting}")
 }
 
 /// The role under which applications prepare session branches, if the address names one.
@@ -253,8 +265,8 @@ fn what_is_wrong(url: &str) -> String {
     let is_bad = |part: &&str| format!("{address}?{part}").parse::<Config>().is_err();
     match query.split('&').find(is_bad).and_then(|part| part.split('=').next()) {
         Some(name) if address.parse::<Config>().is_ok() => format!(
-            "the address has the query parameter `{}`, whose name or value PostgreSQL's clients \
-             do not accept",
+            "the address has the query parameter `{}`, whose name or value Handfast's driver \
+             does not accept",
             name.escape_debug()
         ),
         _ => "the address is not of the form postgres://user@host:port/database".into(),

@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use handfast_core::work::{Param, Statement};
-use handfast_participants::TlsMode::{Verify, VerifyCa};
+use handfast_participants::TlsMode::{Off, Verify, VerifyCa};
 
 use super::{bed::Mysql, marks::servers};
 use crate::{
@@ -81,4 +81,38 @@ async fn certificates_are_verified_as_for_postgres() {
         Statement { returns: true, ..bed.statement("SELECT ?", std::slice::from_ref(&long)) };
     let echoed = open("own", Verify, "hush").prepare(ask(&branch(&bed)), work([echo]), AMPLE).await;
     assert!(echoed.rows[0].rows == [[long]]);
+}
+
+#[tokio::test]
+async fn a_user_logs_in_with_a_certificate_or_with_ed25519() {
+    let temporary = tempfile::tempdir().unwrap();
+    let directory = temporary.path();
+    make_all(directory);
+    fs::set_permissions(directory, fs::Permissions::from_mode(0o755)).unwrap();
+    fs::set_permissions(directory.join("named.key"), fs::Permissions::from_mode(0o644)).unwrap();
+    let option = |name, file| format!("--ssl-{name}={}", directory.join(file).display());
+    let (certificate, key) = (option("cert", "named.crt"), option("key", "named.key"));
+    let server = servers(1, &[&certificate, &key, &option("ca", "root.crt")]);
+    let bed = Mysql::new(server[0].url.clone()).await;
+    let logs_in = async |tls, shown: Option<&str>, secret: &str| {
+        let db = bed.open(|settings| {
+            (settings.secret, settings.tls) = (Some(secret.into()), tls);
+            settings.ca_file = (tls == Verify).then(|| directory.join("root.crt"));
+            let file = |end| shown.map(|name| directory.join(format!("{name}.{end}")));
+            (settings.service.certificate_file, settings.service.key_file) =
+                (file("crt"), file("key"));
+        });
+        commit_work(&*db, &bed, work([bed.add(1, 1)])).await.is_ok()
+    };
+    let user = format!("ALTER USER '{}'@'%' IDENTIFIED", bed.db);
+    bed.sql(&format!("{user} BY 'hush' REQUIRE X509")).await;
+    assert!(logs_in(Verify, Some("generated"), "hush").await);
+    assert!(!logs_in(Verify, None, "hush").await);
+    if bed.is_mariadb().await {
+        bed.sql("INSTALL SONAME 'auth_ed25519'").await;
+        bed.sql(&format!("{user} VIA ed25519 USING PASSWORD('hush') REQUIRE NONE")).await;
+        assert!(logs_in(Off, None, "hush").await);
+        assert!(logs_in(Verify, Some("generated"), "hush").await);
+        assert!(!logs_in(Off, None, "wrong").await);
+    }
 }

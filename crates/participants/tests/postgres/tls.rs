@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use handfast_participants::{
     Settings,
-    TlsMode::{Verify, VerifyCa},
+    TlsMode::{Off, Verify, VerifyCa},
 };
 
 use super::{bed::Postgres, server::Server};
@@ -61,4 +61,32 @@ async fn certificates_are_verified_as_libpq_does() {
     }
     let public = handfast_participants::open(Settings { tls: VerifyCa, ..bed.settings() });
     assert!(public.err().unwrap().contains("needs a ca_file"));
+}
+
+#[tokio::test]
+async fn the_node_shows_its_certificate() {
+    let Some(mut server) = Server::new("shown", &[]).await else { return };
+    let (bed, directory) = (Postgres::new(server.url()).await, server.directory().to_owned());
+    fs::write(directory.join("names"), "subjectAltName = IP:127.0.0.1").unwrap();
+    make(&directory, "root", "root", None, "");
+    make(&directory, "both", "db", Some("root"), "-extfile names");
+    let settings = "ssl = on\nssl_cert_file = '../both.crt'\nssl_key_file = '../both.key'\n\
+                    ssl_ca_file = '../root.crt'\n";
+    server.crash();
+    fs::write(directory.join("data/postgresql.auto.conf"), settings).unwrap();
+    // The server's own check for readiness connects without TLS.
+    let rules = "hostnossl all all all trust\nhostssl all all all trust clientcert=verify-ca\n";
+    fs::write(directory.join("data/pg_hba.conf"), rules).unwrap();
+    server.start().await;
+    let mut settings =
+        Settings { tls: Verify, ca_file: Some(directory.join("root.crt")), ..bed.settings() };
+    let open = |settings: &Settings| handfast_participants::open(settings.clone());
+    assert!(open(&settings).unwrap().in_doubt().await.is_err());
+    settings.service.certificate_file = Some(directory.join("both.crt"));
+    settings.service.key_file = Some(directory.join("both.key"));
+    assert!(open(&settings).unwrap().in_doubt().await.is_ok());
+
+    let url = format!("{}?sslrootcert=ca.pem", settings.url);
+    assert!(open(&Settings { url, ..settings.clone() }).err().unwrap().contains("in ca_file"));
+    assert!(open(&Settings { tls: Off, ..settings }).err().unwrap().contains("needs TLS"));
 }

@@ -178,14 +178,14 @@ pub(super) const SETTINGS: &[Setting] = &[
         "resources.<name>.client_cert_file",
         "a PEM file",
         "",
-        "Services and brokers: the client certificate that this node presents, with its chain. \
-         Requires `client_key_file`.",
+        "Databases, services and brokers: the client certificate that this node presents, with \
+         its chain. Requires `client_key_file`.",
     ),
     text(
         "resources.<name>.client_key_file",
         "a PEM file",
         "",
-        "Services and brokers: the private key of `client_cert_file`.",
+        "The private key of `client_cert_file`.",
     ),
     text(
         "resources.<name>.health_path",
