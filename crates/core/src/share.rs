@@ -50,6 +50,12 @@ pub fn first_run(share: u8) -> u64 {
     u64::from(share) * RUNS_PER_SHARE
 }
 
+/// How far above [`first_run`] a log begins to count. Services get keys that are made from run
+/// numbers, so a new log of the same cluster must not count as the lost one did.
+pub fn runs_skipped_by(log_id: u64) -> u64 {
+    log_id % (RUNS_PER_SHARE / 2 / RunId::RESERVED) * RunId::RESERVED
+}
+
 /// The number of the share that began a run. Another share may hold its transaction by now.
 pub fn share_of(run: RunId) -> u8 {
     u8::try_from(run.number / RUNS_PER_SHARE).unwrap_or(u8::MAX)

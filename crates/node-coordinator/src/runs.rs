@@ -89,7 +89,7 @@ pub(crate) struct RunsSettings {
     pub(crate) open_max: usize,
     pub(crate) waiting_max: usize,
     pub(crate) hold: Option<Hold>,
-    /// The numbers of this node's runs begin after it.
+    /// The lowest run number of this node's share.
     pub(crate) first_number: u64,
     pub(crate) has_many_writers: bool,
     pub(crate) is_released_by_shares: bool,
@@ -120,7 +120,7 @@ impl Runs {
     ) -> Result<(Arc<Self>, LoadedTransactionLog), LogError> {
         let cluster = log.cluster().clone();
         let reader = log.reader();
-        let table = RunTable::new(log.epoch(), &settings, role.ownership());
+        let table = RunTable::new(&*log, &settings, role.ownership());
         let scans = Scans::new(settings.has_many_writers);
         let loss = Loss::new(&*log, settings)?;
         let mut open = UnfinishedTransactions::read(|visit| log.visit_open(visit), &table, &loss)?;

@@ -36,6 +36,8 @@ const END_WITHIN: Duration = Duration::from_secs(3);
 
 /// The runs whose branches one search for orphans may judge.
 pub(crate) struct OrphanSearchRuns {
+    /// This start of the node has begun no run with a lower number.
+    first_number: u64,
     /// The newest run of this node.
     last: RunId,
     /// In a spread cluster: the newest epoch that the store has given out.
@@ -48,8 +50,10 @@ impl OrphanSearchRuns {
     /// Determines the runs for the branches in `found`, which must have been listed before this
     /// call.
     pub(crate) async fn of(recovery: &Recovery, found: &InDoubt) -> Result<Self, Problem> {
+        let first_number = recovery.runs.table().first_number;
         let Some(members) = recovery.role.ownership().members() else {
-            return Ok(Self { last: recovery.runs.table().last(), last_epoch: None, ended: None });
+            let last = recovery.runs.table().last();
+            return Ok(Self { first_number, last, last_epoch: None, ended: None });
         };
         let polled = members.spread.map();
         let is_owner = recovery.is_owner();
@@ -60,6 +64,7 @@ impl OrphanSearchRuns {
         });
         let confirmed = recovery.role.map_after(&unclear.collect()).await?;
         Ok(Self {
+            first_number,
             last: recovery.runs.table().last(),
             last_epoch: Some(polled.last_epoch.max(confirmed.last_epoch)),
             ended: is_owner.then_some(confirmed),
@@ -71,6 +76,7 @@ impl OrphanSearchRuns {
         match self.last_epoch.filter(|_| run.epoch != self.last.epoch) {
             Some(last_epoch) => run.epoch > last_epoch,
             None if run.is_leased() => run.epoch > self.last.epoch,
+            None if run.epoch == self.last.epoch && run.number < self.first_number => true,
             None => run > self.last,
         }
     }
@@ -228,6 +234,7 @@ mod tests {
         let share = |epoch| Share { number: 1, epoch, blocks: Blocks::NONE, is_leaving: false };
         let map = Arc::new(Map { version: 1, last_epoch: 7, shares: vec![share(3), share(7)] });
         let reach = |epoch, ended| OrphanSearchRuns {
+            first_number: 1,
             last: RunId { epoch, number: 100 },
             last_epoch: Some(map.last_epoch),
             ended,
@@ -238,6 +245,7 @@ mod tests {
         };
         for (epoch, number, judges, alarmed) in [
             (2, 900, vec![5], vec![]),
+            (3, 0, vec![], vec![3]),
             (3, 100, vec![3], vec![]),
             (3, 101, vec![], vec![3]),
             (6, 900, vec![5], vec![]),

@@ -20,11 +20,13 @@ use std::{
 };
 
 use foldhash::fast::RandomState;
+use handfast_core::share::runs_skipped_by;
 use handfast_core::{
     id::RunId,
     share::Blocks,
     transaction::{Index, Timer},
 };
+use handfast_log::NodeLog;
 use handfast_node_base::platform::{cluster::ownership::Ownership, partition_host};
 use handfast_runtime::{Armed, Clock};
 use parking_lot::{Mutex, MutexGuard};
@@ -40,6 +42,8 @@ use crate::{
 pub(crate) struct RunTable {
     /// The epoch of this start of the node.
     pub(crate) epoch: u32,
+    /// The numbers of its runs begin after this one.
+    pub(crate) first_number: u64,
     last: AtomicU64,
     open_max: usize,
     waiting_max: usize,
@@ -197,12 +201,23 @@ impl OpenRun {
 }
 
 impl RunTable {
-    pub(super) fn new(epoch: u32, settings: &RunsSettings, of: &Ownership) -> Self {
+    pub(super) fn new(log: &dyn NodeLog, settings: &RunsSettings, of: &Ownership) -> Self {
         let RunsSettings { open_max, waiting_max, first_number, .. } = *settings;
+        let (epoch, first_number) = (log.epoch(), first_number + runs_skipped_by(log.id()));
         let last = AtomicU64::new(first_number / RunId::RESERVED);
         let clock = partition_host::clock_of(of);
         let (loading, loading_queued, table) = Default::default();
-        Self { epoch, last, open_max, waiting_max, clock, loading, loading_queued, table }
+        Self {
+            epoch,
+            first_number,
+            last,
+            open_max,
+            waiting_max,
+            clock,
+            loading,
+            loading_queued,
+            table,
+        }
     }
 
     /// Creates a run, for a request or for the node itself; `None` if too many are open.
