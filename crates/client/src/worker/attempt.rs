@@ -18,7 +18,7 @@ use super::{
     Cancellation, Data, Failure,
     context::CancelSignal,
     declaration::{Declaration, Function, StepFunctions},
-    failure::{FailureKind, exception},
+    failure::{DescribeError, FailureKind, exception},
     held::HeldCalls,
     protocol::{WorkerCall, WorkerException, WorkerOutcome, WorkerResult},
     values::{self, OMITTED},
@@ -250,7 +250,7 @@ impl AttemptTask {
         Self { attempt, calls, ended: None }
     }
 
-    pub async fn run(mut self) {
+    pub async fn run(mut self, describe_error: Option<DescribeError>) {
         // The task may have waited for a blocked runtime or a paused process, and its step may be
         // undone by now.
         let lease = self.calls.lease_state(&self.attempt.call.lease);
@@ -259,9 +259,12 @@ impl AttemptTask {
         }
         self.ended = Some(Err(Failure::named("Dropped", "the function's task has ended")));
         let span = self.attempt.span();
-        let ended = self.attempt.run(self.calls.lease_length()).instrument(span.clone()).await;
-        if let Err(failure) = &ended {
+        let mut ended = self.attempt.run(self.calls.lease_length()).instrument(span.clone()).await;
+        if let Err(failure) = &mut ended {
             log_failure(&span, &self.attempt.call, failure);
+            if let Some(describe) = &describe_error {
+                failure.describe(describe);
+            }
         }
         self.ended = Some(ended);
     }

@@ -6,7 +6,8 @@ use std::{
     error::Error as StdError,
     fmt,
     iter::successors,
-    panic::Location,
+    panic::{AssertUnwindSafe, Location, catch_unwind},
+    sync::Arc,
     time::Duration,
 };
 
@@ -37,6 +38,9 @@ pub(super) enum FailureKind {
     RetryLater(Box<WorkerException>, Duration),
 }
 
+/// See [`WorkerBuilder::describe_error`](super::WorkerBuilder::describe_error).
+pub(super) type DescribeError = Arc<dyn Fn(&str, &str) -> String + Send + Sync>;
+
 impl Failure {
     /// A refusal, which is final: the step is not retried, and the run aborts unless the step has a
     /// fallback. The caller finds `body` in [`Abort::body`](crate::Abort::body).
@@ -62,6 +66,16 @@ impl Failure {
 
     pub(super) fn of_panic(payload: &(dyn Any + Send)) -> Self {
         Self::named("panic", panic_message(payload))
+    }
+
+    /// Replaces its message, and keeps only the first line of its stack: the causes follow there.
+    pub(super) fn describe(&mut self, describe: &DescribeError) {
+        let (FailureKind::Error(error) | FailureKind::RetryLater(error, _)) = &mut self.0 else {
+            return;
+        };
+        let text = catch_unwind(AssertUnwindSafe(|| describe(&error.kind, &error.message)));
+        let place = error.stack.lines().next().unwrap_or_default();
+        **error = exception(&error.kind, &text.unwrap_or_default(), place);
     }
 
     fn of_error(kind: &str, error: &dyn StdError, place: &Location<'_>) -> Self {

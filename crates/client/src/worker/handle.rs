@@ -61,6 +61,7 @@ pub struct WorkerBuilder {
     sagas: Vec<Arc<Declaration>>,
     concurrency: usize,
     grace: Option<Duration>,
+    describe_error: Option<super::failure::DescribeError>,
     remove_rows_after: Option<Duration>,
 }
 
@@ -75,6 +76,7 @@ impl Handfast {
             sagas: Vec::new(),
             concurrency: CONCURRENCY,
             grace: None,
+            describe_error: None,
             remove_rows_after: None,
         }
     }
@@ -97,6 +99,16 @@ impl WorkerBuilder {
     /// default there is no limit but their timeouts.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
+        self
+    }
+
+    /// Gives the text that the node gets for a function's error or panic, from its type's name and
+    /// its message. Use it if errors may quote personal data. The worker's own log keeps them.
+    pub fn describe_error(
+        mut self,
+        describe: impl Fn(&str, &str) -> String + Send + Sync + 'static,
+    ) -> Self {
+        self.describe_error = Some(Arc::new(describe));
         self
     }
 
@@ -203,6 +215,7 @@ impl WorkerBuilder {
             self.sagas,
             self.concurrency,
             self.grace,
+            self.describe_error,
             self.remove_rows_after,
         ))
     }

@@ -22,7 +22,7 @@ use super::{
     WorkerError,
     attempt::{Attempt, AttemptTask},
     declaration::Declaration,
-    failure::exception,
+    failure::{DescribeError, exception},
     held::HeldCalls,
     old_rows,
     protocol::{NewerFields, WorkerCall, WorkerOrders, WorkerOutcome, WorkerPoll, WorkerResult},
@@ -69,6 +69,7 @@ pub(super) struct Poller {
     /// The user's client.
     pub client: Handfast,
     pub grace: Option<Duration>,
+    describe_error: Option<DescribeError>,
     remove_rows_after: Option<Duration>,
     phase: watch::Sender<Phase>,
     /// Only the worker's thread may use it.
@@ -88,6 +89,7 @@ impl Poller {
         sagas: Vec<Arc<Declaration>>,
         concurrency: usize,
         grace: Option<Duration>,
+        describe_error: Option<DescribeError>,
         remove_rows_after: Option<Duration>,
     ) -> Self {
         let transport = client.link.transport.with_own_connections();
@@ -98,6 +100,7 @@ impl Poller {
             own_link: Link { transport, ..client.link.clone() },
             client,
             grace,
+            describe_error,
             remove_rows_after,
             phase: watch::Sender::new(Phase::Taking),
             runtime: Handle::current(),
@@ -189,7 +192,8 @@ impl Poller {
         }
         match Attempt::new(call, &self.sagas, &self.client).map(Arc::new) {
             Ok(attempt) if self.calls.begin(&attempt) => {
-                self.runtime.spawn(AttemptTask::new(attempt, Arc::clone(&self.calls)).run());
+                let task = AttemptTask::new(attempt, Arc::clone(&self.calls));
+                self.runtime.spawn(task.run(self.describe_error.clone()));
             }
             Ok(_) => {}
             Err(missing) => self.calls.decline(*missing),

@@ -406,3 +406,18 @@ async fn a_step_in_mysql_is_undone_with_its_output() {
     let remove = AssertSqlSafe(format!("DROP DATABASE w{database}"));
     sqlx::raw_sql(remove).execute(&server).await.unwrap();
 }
+
+#[tokio::test]
+async fn the_node_gets_only_the_description_of_an_error() {
+    let Some(hf) = node() else { return };
+    let mut saga = Saga::<Order>::new(&name(), 1);
+    let ship = async |_| Err::<(), _>(std::io::Error::other("no street 12 Elm Road").into());
+    saga.external("ship", ship).retry(ONCE).on_exhausted(OnExhausted::Abort);
+    let describe = |_: &str, message: &str| message.replace("12 Elm Road", "…");
+    let worker = hf.worker().saga(&saga).describe_error(describe).start().await.unwrap();
+    let outcome = saga.run(&hf, None, &order()).await.unwrap();
+    let run = hf.get_detailed(&outcome.transaction().unwrap().gid).await.unwrap();
+    worker.stop().await.unwrap();
+    let shown = json!(run).to_string();
+    assert!(shown.contains("no street …") && !shown.contains("Elm"), "{shown}");
+}
