@@ -29,9 +29,16 @@ fn a_copy_of_an_idle_node_does_not_charge_a_later_order_again() {
     // Where the original is gone, a copy looks like a move to another disk.
     fs::remove_dir_all(&data).unwrap();
     copy(&old, &data);
+    site.start_on_hold("data");
+    assert_eq!(site.api.begin(&order("second")).1["code"], "not_ready");
+    let (code, out, _) = site.run(&["loss", "status"]);
+    assert!(code == 1 && out.contains("loss resume --moved"), "{out}");
+    assert_ne!(site.run(&["loss", "resume", "--reason", "why not"]).0, 0);
+    assert_eq!(site.run(&["loss", "resume", "--moved", "--reason", "a new disk"]).0, 0);
+    until(|| site.said().contains("listening"));
     site.start("data");
-    assert!(site.said().contains("THE DATA DIRECTORY IS A COPY"), "{}", site.said());
-    assert!(site.run(&["loss", "status"]).1.contains("directory: Its files are copies"));
+    assert_eq!(site.api.begin(&order("third")).0, 200);
+    assert_eq!(site.run(&["loss", "status"]).1.trim(), "The node knows of no loss.");
     site.kill();
 
     fs::write(old.join("accept-loss"), "").unwrap();

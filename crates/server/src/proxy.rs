@@ -14,6 +14,7 @@ mod config;
 mod cors;
 mod forward;
 mod headers;
+mod hold;
 mod interim;
 mod keys;
 mod network;

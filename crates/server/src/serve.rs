@@ -1,5 +1,7 @@
 //! Serves the API of a node on its port.
 
+mod copied;
+
 use std::{future::ready, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
@@ -99,12 +101,15 @@ fn boxed_directory(
 async fn serve_directory(
     reloader: Reloader,
     mode: Mode,
-    shutdown: Shutdown,
+    mut shutdown: Shutdown,
 ) -> Result<(), ServeError> {
     prepare_process();
     let config = reloader.config();
     for warning in &config.warnings {
         tracing::warn!("{warning}");
+    }
+    if !copied::hold(&config, &mut shutdown).await? {
+        return Ok(());
     }
     // First, so that a node that cannot listen changes nothing.
     let mut listener = Listener::bind(&config).await?;

@@ -48,12 +48,6 @@ pub trait Storage: Send + Sync {
     /// A collection of documents. Does not block.
     fn documents(&self, collection: Collection) -> Arc<dyn Documents>;
 
-    /// Whether this opening has found its files copied, and cannot tell whether the original has
-    /// gone on. Does not block.
-    fn is_copy(&self) -> bool {
-        false
-    }
-
     /// Checks that this is still the owner.
     ///
     /// # Errors

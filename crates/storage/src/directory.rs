@@ -58,6 +58,8 @@ pub(crate) const STATE_FILES: &[(&str, &str)] = &[
     (Collection::SUBSCRIPTIONS, "subscriptions.json"),
 ];
 
+pub use self::copy::{ACCEPT_COPY, accept_copy, awaits_operator};
+
 /// A data directory that this process owns.
 pub struct Directory {
     path: PathBuf,
@@ -66,7 +68,6 @@ pub struct Directory {
     documents: BTreeMap<Collection, Arc<Files>>,
     /// Those that were opened.
     definitions: BTreeMap<Collection, Arc<Definitions>>,
-    is_copy: bool,
 }
 
 /// The directory of a part within a data directory.
@@ -108,12 +109,12 @@ impl Directory {
     /// Names the part that could not be opened. Nothing stays open.
     pub fn open(path: &Path, cluster: Option<Cluster>) -> Result<Self, OpenError> {
         let all: Vec<Part> = Part::all().collect();
-        let is_copy = inspect(path, &all)?;
+        inspect(path, &all)?;
         // First, because its lock is that of the whole directory, and it knows the cluster.
         let options = SqliteOptions { cluster, ..SqliteOptions::default() };
         let log = open_listed_log(path, TRANSACTIONS, options);
         let mut log = log.map_err(OpenError::of(TRANSACTIONS))?;
-        let directory = Self::assemble(path, log.cluster().clone(), &all[1..], is_copy)?;
+        let directory = Self::assemble(path, log.cluster().clone(), &all[1..])?;
         roll::tell_others(path, &mut log).map_err(OpenError::of(TRANSACTIONS))?;
         directory.parts.add_log(LogName::Transactions, Box::new(log));
         Ok(directory)
@@ -124,19 +125,15 @@ impl Directory {
     /// # Errors
     /// As for [`Directory::open`].
     pub fn open_parts(path: &Path, cluster: Cluster, parts: &[Part]) -> Result<Self, OpenError> {
-        Self::assemble(path, cluster, parts, inspect(path, parts)?)
+        inspect(path, parts)?;
+        Self::assemble(path, cluster, parts)
     }
 
-    fn assemble(
-        path: &Path,
-        cluster: Cluster,
-        parts: &[Part],
-        is_copy: bool,
-    ) -> Result<Self, OpenError> {
+    fn assemble(path: &Path, cluster: Cluster, parts: &[Part]) -> Result<Self, OpenError> {
         let documents = Collection::ALL.map(|one| (one, Arc::new(documents(path, one)))).into();
         let (open, definitions) = (Parts::new(path.display().to_string()), BTreeMap::new());
         let mut directory =
-            Self { path: path.into(), cluster, parts: open, documents, definitions, is_copy };
+            Self { path: path.into(), cluster, parts: open, documents, definitions };
         for &part in parts {
             let opened = check_usable(path).and_then(|()| directory.open_part(part));
             opened.and_then(|()| check_usable(path)).map_err(OpenError::of(part))?;
@@ -179,10 +176,9 @@ impl Directory {
     }
 }
 
-/// Refuses a directory that must not be opened as it is. Returns whether it is a copy that nobody
-/// has called old.
-fn inspect(path: &Path, parts: &[Part]) -> Result<bool, OpenError> {
-    let Some(&first) = parts.first() else { return Ok(false) };
+/// Refuses a directory that must not be opened as it is.
+fn inspect(path: &Path, parts: &[Part]) -> Result<(), OpenError> {
+    let Some(&first) = parts.first() else { return Ok(()) };
     let original = check_usable(path).and_then(|()| copy::original(path));
     let original = original.map_err(OpenError::of(first))?;
     roll::check(path, parts)?;
@@ -192,15 +188,7 @@ fn inspect(path: &Path, parts: &[Part]) -> Result<bool, OpenError> {
     if first == TRANSACTIONS {
         copy::spread_loss(path, original.is_some()).map_err(OpenError::of(first))?;
     }
-    let entry = Entry { data_dir: path, part: first };
-    let Some(original) = original.filter(|_| !entry.accepts_loss()) else { return Ok(false) };
-    tracing::warn!(
-        original = %original.display(),
-        "THE DATA DIRECTORY IS A COPY, or was moved to another disk. If the original has run since \
-         it was copied, work may be done twice: stop now, and see \"A copied directory\" in \
-         docs/how-to/recover.md"
-    );
-    Ok(true)
+    Ok(())
 }
 
 /// Opens or makes a log, and lists it in the roll.
@@ -260,10 +248,6 @@ impl Storage for Directory {
             Some(definitions) => Arc::clone(definitions) as _,
             None => Arc::clone(&self.documents[&collection]) as _,
         }
-    }
-
-    fn is_copy(&self) -> bool {
-        self.is_copy
     }
 
     fn check(&self) -> Result<(), LogError> {

@@ -9,6 +9,7 @@ use std::{
 use handfast_core::{id::Cluster, machine::Summary};
 use handfast_events::store::{self, Append, Event};
 use handfast_log::{Batch, Change, NodeLog};
+use handfast_storage::directory::{accept_copy, awaits_operator};
 use handfast_storage::{
     Collection, Directory, LogName, Part, Restored, Storage, StoreName, directory::path_of,
 };
@@ -174,6 +175,7 @@ fn a_part_from_earlier_in_the_same_run_is_named() {
         // What a kill leaves is what the files hold at that moment.
         let killed = dir.path().join("killed");
         copy(&data, &killed);
+        accept_copy(&killed).unwrap();
         run.close();
         let data =
             if is_killed { fs::remove_dir_all(data).map(|()| killed).unwrap() } else { data };
@@ -249,6 +251,7 @@ fn a_loss_of_power_raises_no_alarm() {
             let was = if is_empty { Vec::new() } else { fs::read(early.join(file)).unwrap() };
             fs::write(cut.join(file), was).unwrap();
         }
+        accept_copy(&cut).unwrap();
         let run = Run::open(&cut);
         assert!(run.logs.values().all(|log| log.last_position() == 2), "case {number}");
         run.close();
@@ -309,16 +312,19 @@ fn the_keys_of_a_proxy_are_watched() {
 fn a_copy_is_noticed_and_a_rename_is_none() {
     let (dir, data, copied) = places();
     Run::filled(&data).close();
-    let is_copy = |data: &Path| {
-        let run = Run::open(data);
-        (run.storage.is_copy(), run.close()).0
-    };
     let renamed = dir.path().join("renamed");
     fs::rename(&data, &renamed).unwrap();
-    assert!(!is_copy(&renamed));
+    Run::open(&renamed).close();
     // A move to another disk.
     copy(&renamed, &data);
-    assert!(is_copy(&data) && !is_copy(&data));
+    assert!(awaits_operator(&data).unwrap() && refusal(&data).1.contains("accept-copy"));
+    accept_copy(&data).unwrap();
+    for _ in 0..2 {
+        let run = Run::open(&data);
+        assert!(run.logs.values().all(|log| log.accepted_loss().is_none()));
+        run.close();
+    }
+    assert!(!data.join("accept-copy").exists(), "a further copy must not inherit it");
 
     copy(&data, &copied);
     Run::filled(&data).close();

@@ -373,3 +373,16 @@ pub enum Inquiry {
     /// There is no decision yet. Ask again.
     Pending,
 }
+
+/// Reads a node's response. It wraps data that the node has accepted at the parser's own limit of
+/// nesting, so that limit is off.
+///
+/// # Errors
+/// The bytes are not the JSON of a `T`.
+#[doc(hidden)]
+pub fn from_node<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> serde_json::Result<T> {
+    let mut parser = serde_json::Deserializer::from_slice(bytes);
+    parser.disable_recursion_limit();
+    let value = T::deserialize(&mut parser)?;
+    parser.end().map(|()| value)
+}

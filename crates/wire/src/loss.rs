@@ -13,7 +13,8 @@ use super::Outcome;
 #[serde(default)]
 #[non_exhaustive]
 pub struct Loss {
-    /// What the node refuses until an operator lets it resume: `transactions`, `locks`, `keys`.
+    /// What the node refuses until an operator lets it resume: `transactions`, `locks`, `keys`;
+    /// or `directory`, which is everything, if its data directory is a copy.
     pub on_hold: Vec<String>,
     /// The id of the backup that was restored last.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -90,4 +91,17 @@ pub struct EndedBranches {
     pub ended: Vec<String>,
     /// What may still be prepared, or has ended otherwise, and why. Empty if all went well.
     pub left: Vec<String>,
+}
+
+/// The command to end the hold after a loss.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct EndHold {
+    /// Why the command is given, with the checks that were made.
+    pub reason: String,
+    /// The data directory was moved: its original has not run since it was copied, and never will.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub moved: bool,
 }

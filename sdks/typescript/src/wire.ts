@@ -458,7 +458,7 @@ export type Branch = {
    * transaction aborts (`require_failed`).
    */
   require?: Require;
-  /** The name of the configured resource. Every branch but a wait needs one. */
+  /** The name of the configured resource. A wait needs one only for its `undo`. */
   resource?: string;
   /**
    * What the service's responses to `do`, `try` or `message` mean. Other calls have `responses`
@@ -482,7 +482,10 @@ export type Branch = {
   statement_timeout_ms?: number;
   /** The call that makes a reservation (kind `prepare`). */
   try?: Call;
-  /** The call or the statements that undo the step if the transaction aborts. */
+  /**
+   * The call or the statements that undo the step if the transaction aborts. A wait's `undo` is
+   * delivered once for each signal that the transaction will not use.
+   */
   undo?: Call;
   /** Retries of `undo`, `confirm` and `cancel`. */
   undo_retry?: Retry;
@@ -492,8 +495,8 @@ export type Branch = {
    */
   until?: string;
   /**
-   * What happens to a late or second signal from an outbox row. If absent, it waits for an
-   * operator.
+   * What happens to a signal that no wait takes, and that has no `undo`. If absent, it waits for
+   * an operator, unless its sender gets an error.
    */
   unused?: Unused;
   /** After which decision a delivery is made; `committed` if absent. */
@@ -947,6 +950,8 @@ export type Concern = {
   flow?: string;
   /** The consumer group in which it happens. */
   group?: string;
+  /** For `unfit`: whether it is the resource's outbox table, in which rows stay. */
+  is_outbox?: boolean;
   /** What is not well. */
   kind: ConcernKind;
   /** Since when the oldest of them waits, in milliseconds since 1970, if that is known. */
@@ -1193,6 +1198,14 @@ export type EndBranches = {
   outcome: Outcome;
   /** Why; for the node's own log. */
   reason: string;
+};
+
+/** The command to end the hold after a loss. */
+export type EndHold = {
+  /** The data directory was moved: its original has not run since it was copied, and never will. */
+  moved?: boolean;
+  /** Why the command is given, with the checks that were made. */
+  reason?: string;
 };
 
 /** The result of [`EndBranches`]. */
@@ -2048,7 +2061,10 @@ export type Loss = {
   held?: Array<string>;
   /** Why these lists may be incomplete. */
   incomplete?: Array<string>;
-  /** What the node refuses until an operator lets it resume: `transactions`, `locks`, `keys`. */
+  /**
+   * What the node refuses until an operator lets it resume: `transactions`, `locks`, `keys`;
+   * or `directory`, which is everything, if its data directory is a copy.
+   */
   on_hold?: Array<string>;
   /** The parts that may lack something. Empty if nothing is lost. */
   parts?: Array<LostPart>;
@@ -3940,7 +3956,7 @@ export type UnguardedSession = {
   prepare: Array<string>;
 };
 
-/** What happens to a signal from an outbox row that its wait does not take. */
+/** What happens to a signal that no wait takes. */
 export type Unused = "drop";
 
 /** Whether everything is well. */

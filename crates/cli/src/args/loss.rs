@@ -38,5 +38,9 @@ pub enum LossCommand {
         /// The reason, with the checks that you made; kept in the node's log.
         #[arg(long, value_name = "TEXT")]
         reason: String,
+        /// The data directory was moved: its original has not run since it was copied, and never
+        /// will.
+        #[arg(long)]
+        moved: bool,
     },
 }

@@ -42,8 +42,10 @@ pub async fn run(args: Loss, output: &Output) -> Result<Exit, Failure> {
             });
             Ok(if result.left.is_empty() { Exit::Ok } else { Exit::No })
         }
-        LossCommand::Resume { reason } => {
-            output.data(&hf.resume(&reason).await?, |loss| match loss.held.len() {
+        LossCommand::Resume { reason, moved } => {
+            let loss =
+                if moved { hf.resume_moved(&reason).await } else { hf.resume(&reason).await };
+            output.data(&loss?, |loss| match loss.held.len() {
                 0 => "The node is not on hold any more.".into(),
                 held => format!(
                     "The node is not on hold any more. Transactions that still wait for `handfast \
@@ -97,7 +99,9 @@ fn text(loss: &wire::Loss) -> String {
     }
     text += &branches(&loss.branches, &loss.held);
     text.extend(loss.incomplete.iter().map(|why| format!("\nIncomplete: {}\n", clean(why))));
-    if !loss.on_hold.is_empty() {
+    if loss.on_hold == ["directory"] {
+        text += "\nON HOLD. If it was moved: handfast loss resume --moved --reason …\n";
+    } else if !loss.on_hold.is_empty() {
         let _ = writeln!(
             text,
             "\nON HOLD: {}. When you have dealt with the above: handfast loss resume --reason …",

@@ -114,10 +114,15 @@ impl Site {
 
     /// Kills the node, starts one on this directory, and waits until it is ready.
     pub fn start(&mut self, data: &str) {
+        self.start_on_hold(data);
+        until(|| self.node.as_ref().unwrap().is_ready());
+    }
+
+    /// As [`Site::start`], but waits only until it listens.
+    pub fn start_on_hold(&mut self, data: &str) {
         self.kill();
         let node = self.node.insert(Node::start(self.serve(data)));
         self.api = Api(node.address.clone());
-        until(|| node.is_ready());
     }
 
     /// Why a node does not start on this directory.

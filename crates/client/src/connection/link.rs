@@ -324,7 +324,7 @@ impl Link {
     }
 
     pub fn parse_body<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T, Error> {
-        serde_json::from_slice(body)
+        handfast_wire::from_node(body)
             .map_err(|e| Error::NotHandfast { url: self.url(), why: e.to_string() })
     }
 

@@ -290,6 +290,17 @@ impl Handfast {
         self.asked("/v1/loss:resume".into(), json(&Because { reason: reason.into() })).await
     }
 
+    /// Lets a node start that is on hold because its data directory is a copy. The original must
+    /// not have run since it was copied, and must never run again.
+    ///
+    /// # Errors
+    /// The node did not confirm the command. It is safe to send it again.
+    pub async fn resume_moved(&self, reason: &str) -> Result<wire::Loss, Error> {
+        let mut command = wire::EndHold::default();
+        (command.reason, command.moved) = (reason.into(), true);
+        self.asked("/v1/loss:resume".into(), json(&command)).await
+    }
+
     /// Commits or rolls back the prepared branches of a run that the node's log has lost.
     ///
     /// # Errors

@@ -84,7 +84,6 @@ impl Keys {
         let reader = log.reader();
         let secret = Secret::new(log.secret()?);
         let hold = Hold::of(&*context.storage, LogName::Keys, &*log, retention)?;
-        let hold = if is_standalone { hold.without_operator() } else { hold };
         let (machines, mut recovered) =
             Machines::<Key, _>::open(log, context, Record::at, |live, now| {
                 (live.now, live.lease_end) = (now, None);
@@ -132,6 +131,16 @@ impl Keys {
     #[doc(hidden)]
     pub fn hold(&self) -> &Hold {
         &self.0.hold
+    }
+
+    /// Ends the hold of keys that run without a node.
+    ///
+    /// # Errors
+    /// The hold may not have ended.
+    pub async fn end_hold(&self) -> Result<(), LogError> {
+        let keys = self.clone();
+        let end = move || Hold::end_all(&*keys.0.context.storage, &[keys.hold()]);
+        self.0.context.tasks.blocking(end).await.unwrap_or(Err(LogError::Broken))
     }
 
     /// When a run last ended with an unknown outcome, since the start.

@@ -19,13 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::choreography::flows::Flows;
 
 /// What the loss of each part means, and what to do.
-const MEANINGS: [(&str, &str); 13] = [
-    (
-        "directory",
-        "Its files are copies, or were moved to another disk. If the original has run since they \
-         were copied, work may be done twice: stop the node, and see \"A copied directory\" in \
-         docs/how-to/recover.md.",
-    ),
+const MEANINGS: [(&str, &str); 12] = [
     (
         "transactions",
         "Transactions from the lost period are unknown. If one is sent again, its steps run \
@@ -211,7 +205,6 @@ impl Losses {
         let lost: Vec<_> = logs.chain(stores.map(|name| Part::Store(name).name())).collect();
         for (part, meaning) in MEANINGS {
             let is_lost = match part {
-                "directory" => storage.is_copy(),
                 "flows" | "flow-runs" if self.flows.hold().is_none() => false,
                 "subscriptions" if !self.groups.has_reserved() => false,
                 "subscriptions" => {

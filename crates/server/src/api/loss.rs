@@ -16,6 +16,7 @@ use crate::{
             Role::{Operate, Read},
         },
         body::{self, Json},
+        codes,
         door::Routes,
         query_params::NoQuery,
     },
@@ -64,10 +65,11 @@ async fn end_branches(
 
 /// Ends the hold after a loss: the node grants locks, and runs new keys and transactions again.
 ///
-/// Transactions that were unfinished at the loss go on waiting for commands of their own.
+/// Transactions that were unfinished at the loss go on waiting for commands of their own. With
+/// `moved`, it starts a node that is on hold because its data directory is a copy.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/loss:resume", tag = "node",
-    request_body = wire::Because,
+    request_body = wire::EndHold,
     responses((status = 200, description = "What the node still cannot know.", body = wire::Loss))
 ))]
 async fn resume(
@@ -76,6 +78,11 @@ async fn resume(
     _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::Loss>, Problem> {
-    let because: wire::Because = body::json_or_empty(request).await?;
-    Ok(Json(api.losses().resume(because, &by).await?))
+    let wire::EndHold { reason, moved, .. } = body::json_or_empty(request).await?;
+    if moved && !api.losses().status().await?.on_hold.is_empty() {
+        let detail = "this node has lost data, and `moved` is only for a copy that has lost none";
+        let cure = "Read `handfast loss status`, and then leave `moved` out.";
+        return Err(Problem::new(&codes::ON_HOLD, detail).cure(cure));
+    }
+    Ok(Json(api.losses().resume(wire::Because { reason }, &by).await?))
 }

@@ -1,5 +1,5 @@
-//! The second port of a proxy, for operators: its keys and their backup, its metrics and a health
-//! check.
+//! The second port of a proxy, for operators: its keys, their backup and their hold after a
+//! restore, its metrics and a health check.
 
 use std::sync::Arc;
 
@@ -36,6 +36,7 @@ pub(super) fn app(keys: Option<Keys>, metrics: Registry) -> App {
     match keys {
         Some(keys) => {
             let of_keys = keys::routes().and(backup::routes_of(Keys::context));
+            let of_keys = of_keys.and(super::hold::routes(&keys));
             door.guard(routes(metrics).and(of_keys), keys)
         }
         None => door.guard(routes(metrics), ()),

@@ -387,3 +387,23 @@ async fn a_rule_can_name_another_header_as_its_key() {
     assert!(!hook("/orders", "msg_1", "x").await.contains("idempotency-"), "it is no key there");
     assert_eq!(shop.effects(), 3);
 }
+
+#[tokio::test]
+async fn after_a_loss_unknown_keys_wait_for_an_operator() {
+    let (shop, directory) = (Shop::open().await, TempDir::new().unwrap());
+    let proxy = Running::own(&shop, &directory).await;
+    assert_eq!(status(&proxy.ask("/pay", "kept", "x").await), "201");
+    proxy.stop().await;
+    std::fs::write(directory.path().join("keys/accept-loss"), "").unwrap();
+    let proxy = Running::own(&shop, &directory).await;
+    assert_eq!(status(&proxy.ask("/pay", "lost", "x").await), "503");
+    assert_eq!(status(&proxy.ask("/pay", "kept", "x").await), "201");
+    assert_eq!(shop.effects(), 1);
+
+    let operator = Handfast::builder(&proxy.admin).build().unwrap();
+    assert_eq!(operator.loss().await.unwrap().on_hold, ["keys"]);
+    assert!(operator.resume("no client retries").await.unwrap().on_hold.is_empty());
+    proxy.stop().await;
+    let proxy = Running::own(&shop, &directory).await;
+    assert_eq!(status(&proxy.ask("/pay", "lost", "x").await), "201");
+}

@@ -1,8 +1,9 @@
 //! Notices that a data directory is a copy.
 //!
 //! `parts/home` has the identity of `parts/` and the path of the directory. A rename keeps the
-//! identity. A copy has a new one, but so has a directory that moved to another disk, and that must
-//! go on working. So a copy is refused only if the original can be seen to have gone on.
+//! identity. A copy has a new one, but so has a directory that moved to another disk. Only an
+//! operator can tell them apart, so such a directory opens only with `accept-copy` or
+//! `accept-loss`.
 
 use std::{
     fs,
@@ -22,6 +23,31 @@ use super::{
 use crate::{LogName, Part, Restored, StoreName};
 
 const HOME: &str = "home";
+/// The file by which an operator says that the original has not run since it was copied.
+pub const ACCEPT_COPY: &str = "accept-copy";
+
+/// Whether a node's directory is a copy that opens only after an operator has said what it is.
+///
+/// # Errors
+/// The directory cannot be read, or is a copy whose original has gone on.
+pub fn awaits_operator(data_dir: &Path) -> Result<bool, LogError> {
+    let Some(original) = original(data_dir)? else { return Ok(false) };
+    check_original(data_dir, &original, &Vec::from_iter(Part::all()))?;
+    Ok(!is_accepted(data_dir, TRANSACTIONS))
+}
+
+/// Lets a copy open as if it were the original.
+///
+/// # Errors
+/// The file [`ACCEPT_COPY`] was not written.
+pub fn accept_copy(data_dir: &Path) -> Result<(), LogError> {
+    let file = data_dir.join(ACCEPT_COPY);
+    replace(&file, b"", true).map_err(fault("write", &file))
+}
+
+fn is_accepted(data_dir: &Path, part: Part) -> bool {
+    data_dir.join(ACCEPT_COPY).exists() || Entry { data_dir, part }.accepts_loss()
+}
 
 /// Where the directory was at its last opening, if its files are not the same any more.
 pub(super) fn original(data_dir: &Path) -> Result<Option<PathBuf>, LogError> {
@@ -30,15 +56,19 @@ pub(super) fn original(data_dir: &Path) -> Result<Option<PathBuf>, LogError> {
     Ok((identity(data_dir).as_deref() != Some(was)).then(|| path.into()))
 }
 
-/// Records that the directory is here now. A record that is lost only means one warning less.
+/// Records that the directory is here now, so that only a further copy needs an operator again.
 pub(super) fn settle(data_dir: &Path) -> Result<(), LogError> {
     let (file, path) = (data_dir.join(PARTS).join(HOME), fs::canonicalize(data_dir));
     let path = path.map_err(fault("find", data_dir))?;
     let home = format!("{}\n{}", identity(data_dir).unwrap_or_default(), path.display());
-    if read(&file)? == home {
-        return Ok(());
+    if read(&file)? != home {
+        replace(&file, home.as_bytes(), true).map_err(fault("write", &file))?;
     }
-    replace(&file, home.as_bytes(), true).map_err(fault("write", &file))
+    let accepted = data_dir.join(ACCEPT_COPY);
+    match accepted.exists() {
+        true => fs::remove_file(&accepted).map_err(fault("remove", &accepted)),
+        false => Ok(()),
+    }
 }
 
 /// Without the device, whose number may change with each mount. A new file may get the number of
@@ -49,8 +79,26 @@ fn identity(data_dir: &Path) -> Option<String> {
     Some(format!("{} {}", found.ino(), born.unwrap_or_default().as_nanos()))
 }
 
-/// Refuses a copy if its original is still where it was, and has more.
+/// Refuses a copy that no operator has accepted, or that is known to be old.
 pub(super) fn check(data_dir: &Path, original: &Path, parts: &[Part]) -> Result<(), LogError> {
+    check_original(data_dir, original, parts)?;
+    let Some(&first) = parts.first().filter(|first| !is_accepted(data_dir, **first)) else {
+        return Ok(());
+    };
+    Err(LogError::Unusable {
+        location: data_dir.display().to_string(),
+        cause: format!("it is a copy of {}, or was moved from there", original.display()),
+        cure: format!(
+            "Nothing was changed. If the original has not run since, and never will, make an empty \
+             file {}. Otherwise read docs/how-to/recover.md, and make an empty file {}",
+            data_dir.join(ACCEPT_COPY).display(),
+            path_of(data_dir, first).join(ACCEPT_LOSS).display()
+        ),
+    })
+}
+
+/// Refuses a copy if its original is still where it was, and has more.
+fn check_original(data_dir: &Path, original: &Path, parts: &[Part]) -> Result<(), LogError> {
     let Some(first) = parts.first().map(|part| Entry { data_dir, part: *part }) else {
         return Ok(());
     };
