@@ -132,6 +132,6 @@ fn an_exception_is_whole_on_its_page_and_one_line_in_lists() {
         let out = shown(&node, list, "KeyError: 'card'");
         assert!(!out.contains("Traceback"), "{out}");
     }
-    until("it is logged", || node.server.log().contains("KeyError: 'card'"));
-    assert!(!node.server.log().contains("Traceback"));
+    until("it is logged", || node.server.log().contains("has what the function said"));
+    assert!(!node.server.log().contains("KeyError") && !node.server.log().contains("Traceback"));
 }

@@ -44,7 +44,7 @@ pub use self::{
         CallKind, Filling, NewOutput, Received, SERVICE_REFUSED,
         call_rules::{CallLimit, CallRules, SagaStep},
         command_input, fault,
-        functions::{quote_without_stack, runs_function},
+        functions::{message_without_exception, runs_function},
         known_from, messages_of, next_try, other_values, reply_input, require_marks,
         start_deliveries, unfilled, verdict,
         view::{abort_reason, finding, reason_in_brief, value as param_value},

@@ -1,5 +1,6 @@
 //! Who sees what: the role `metrics`, credentials, inputs in errors, and tokens without payloads.
 
+mod exceptions;
 mod labels;
 
 use axum::{body::Body, http::Request};

@@ -31,7 +31,7 @@ pub(crate) use self::{queued::QueuedCall, request::CallRequest};
 use super::{Execution, backlog::TargetQueue, call_queue::CallQueue};
 use crate::resources::brokers::ORDER_KEY;
 use crate::{
-    model::{CallKind, Received, fault, functions::first_line, needs_mark, reply_input, unfilled},
+    model::{CallKind, Received, fault, functions::NOT_QUOTED, needs_mark, reply_input, unfilled},
     resources::Resource,
     runs::loss,
     telemetry::AttemptSpan,
@@ -381,7 +381,7 @@ impl ReplyOnce<'_> {
             let gid = &**gid;
             let name = verb.name();
             let has_workers = self.resource.is_some_and(|it| it.workers.is_some());
-            let said = if has_workers { first_line(&fault) } else { &fault };
+            let said = if has_workers { NOT_QUOTED } else { &fault };
             tracing::debug!(gid, branch, verb = name, fault = said, "a call was not done");
             if let (Verb::Ask, Reply::Broken(_)) = (verb, &reply) {
                 let answer = &*fault;

@@ -22,6 +22,8 @@ use handfast_wire as wire;
 pub(crate) const UNDO_BEFORE_FALLBACK: &str = r#"{"needs_undo":true}"#;
 /// The longest text of an exception, with its stack.
 pub(crate) const EXCEPTION_BYTES_MAX: usize = 4_000;
+/// Stands for a text that may have a function's exception.
+pub(crate) const NOT_QUOTED: &str = "`handfast tx show` has what the function said";
 /// The longest name of a function in the application's code.
 const NAME_BYTES_MAX: usize = 128;
 
@@ -90,14 +92,29 @@ pub(crate) fn function_of(known: &Known, at: Index) -> Option<Function<'_>> {
     }
 }
 
-/// The answer of a branch, as lists and logs show it. The answer of a service keeps its further
+/// The answer of a branch, as lists show it. The answer of a service keeps its further
 /// lines, because its first may be only a `{`.
 pub(crate) fn without_stack<'a>(known: &Known, at: Index, answer: &'a str) -> &'a str {
     if is_in_workers(known, at) { first_line(answer) } else { answer }
 }
 
+/// The answer of a branch, as a log may have it. An exception may quote personal data.
+pub(crate) fn without_exception<'a>(known: &Known, at: Index, answer: &'a str) -> &'a str {
+    if is_in_workers(known, at) { NOT_QUOTED } else { answer }
+}
+
+/// The message of an abort, for a place that the role `read` sees, or a log.
+pub fn message_without_exception<'a>(
+    run: &wire::TransactionView,
+    reason: &'a wire::AbortReason,
+) -> &'a str {
+    let is_cause = |it: &&wire::BranchView| reason.branch.as_ref().is_none_or(|at| *at == it.name);
+    let may_quote = run.branches.iter().filter(is_cause).any(functions::is_function);
+    if may_quote { NOT_QUOTED } else { quote_without_stack(&run.branches, &reason.message) }
+}
+
 /// Removes the stack from a text that may quote the answer of one of these branches.
-pub fn quote_without_stack<'a>(branches: &[wire::BranchView], text: &'a str) -> &'a str {
+pub(crate) fn quote_without_stack<'a>(branches: &[wire::BranchView], text: &'a str) -> &'a str {
     if branches.iter().any(functions::is_function) { first_line(text) } else { text }
 }
 

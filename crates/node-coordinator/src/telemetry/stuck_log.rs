@@ -14,7 +14,7 @@ use handfast_core::{
 };
 
 use super::troubles::pattern::pattern;
-use crate::model::functions::without_stack;
+use crate::model::functions::without_exception;
 
 /// The stuck branches that were logged. There are no more of them than branches of open runs.
 #[derive(Default)]
@@ -27,7 +27,7 @@ impl StuckLog {
         let Some(at) = known.branches.get(usize::from(branch)) else { return };
         let Some(answer) = self.unlogged_answer(known.run, branch, &at.fate) else { return };
         // The answer may repeat the input, such as a card number, and many people read a log.
-        let answer = pattern(without_stack(known, branch, answer));
+        let answer = pattern(without_exception(known, branch, answer));
         let branch = &*at.name;
         let resource = &*at.resource;
         tracing::warn!(
@@ -77,7 +77,7 @@ impl StuckLog {
 pub(super) fn warn_of_pause(gid: &str, known: &Known, branch: Index) {
     let Some(step) = known.branches.get(usize::from(branch)) else { return };
     let Fate::Stuck(answer) = &step.fate else { return };
-    let answer = pattern(without_stack(known, branch, answer));
+    let answer = pattern(without_exception(known, branch, answer));
     tracing::warn!(
         gid,
         branch = &*step.name,

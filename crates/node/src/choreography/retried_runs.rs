@@ -12,9 +12,8 @@ use handfast_node_base::{
     problem::{Problem, codes},
 };
 use handfast_node_coordinator::{
-    Transactions,
+    Transactions, message_without_exception,
     next_try::{self, TryStarter},
-    quote_without_stack,
 };
 use handfast_wire::{self as wire, BranchState, Outcome, State, When};
 use tokio::time::Instant;
@@ -172,7 +171,7 @@ pub(crate) fn fate(run: &wire::TransactionView, starter: TryStarter) -> Fate {
         Outcome::Aborted => {}
     }
     let Some(reason) = next_try::failure(run, starter) else { return Fate::Aborted };
-    let message = quote_without_stack(&run.branches, &reason.message);
+    let message = message_without_exception(run, reason);
     let failure = |what: &str| RunFailure {
         why: format!("{} {what}: {}: {message}", run.gid, reason.code),
         is_permanent: next_try::is_permanent(reason),

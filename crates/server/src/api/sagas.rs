@@ -31,7 +31,7 @@ use crate::{
         },
         body::{self, Json},
         codes,
-        door::{Access, OF_DATABASE, RequestPermit, Routes, may_quote_database},
+        door::{Access, PRIVATE, RequestPermit, Routes, may_quote_error},
         path_param::PathParam,
         query_params::{NoQuery, QueryParams},
     },
@@ -239,11 +239,12 @@ async fn runs(
     // The door cannot hide these, because only the definition has the resources of the branches.
     for counted in runs.versions.iter_mut().filter(|it| role == Read && !it.failures.is_empty()) {
         let saga = sagas.stored(&name, Some(counted.version)).await?;
-        let branches = saga.definition.branches.iter().filter(|it| auth.is_database(&it.resource));
-        let at_databases = Vec::from_iter(branches.map(|it| &*it.name));
+        let branches =
+            saga.definition.branches.iter().filter(|it| auth.has_private_errors(&it.resource));
+        let private = Vec::from_iter(branches.map(|it| &*it.name));
         for failure in &mut counted.failures {
-            if may_quote_database(&failure.code, failure.branch.as_deref(), &at_databases) {
-                failure.message = OF_DATABASE.into();
+            if may_quote_error(&failure.code, failure.branch.as_deref(), &private) {
+                failure.message = PRIVATE.into();
             }
         }
     }

@@ -105,8 +105,10 @@ pub struct Auth {
     without_payloads: BTreeSet<String>,
     issuers: Vec<Arc<Issuer>>,
     session_secret: SessionSecret,
-    /// The resources whose errors may repeat a transaction's input.
+    /// Their errors may repeat a transaction's input.
     databases: BTreeSet<String>,
+    /// The resources of workers, whose exceptions may quote whatever their functions have read.
+    workers: BTreeSet<String>,
     /// Without tokens, only requests from this machine are allowed. They must also name this
     /// machine as `Host`, because a browser can be tricked into using another name for it (DNS
     /// rebinding).
@@ -126,6 +128,7 @@ impl Auth {
             issuers: Vec::new(),
             session_secret: SessionSecret::default(),
             databases: BTreeSet::new(),
+            workers: BTreeSet::new(),
             local_only,
             is_tls: false,
         }
@@ -144,6 +147,7 @@ impl Auth {
     /// Who may call a node over the network.
     pub(crate) fn of(config: &handfast_node::Config) -> Self {
         let databases = config.resources.iter().filter(|it| matches!(it.speaks, Speaks::Sql(_)));
+        let workers = config.resources.iter().filter(|it| it.has_workers()).map(|it| &*it.name);
         let issuers = config.oidc.iter().flat_map(Oidc::each);
         Self {
             tokens: config.tokens.clone(),
@@ -152,6 +156,7 @@ impl Auth {
             issuers: issuers.map(|settings| Arc::new(Issuer::new(settings.clone()))).collect(),
             session_secret: SessionSecret::default(),
             databases: databases.map(|resource| resource.name.clone()).collect(),
+            workers: workers.chain([handfast_node::config::WORKERS]).map(Into::into).collect(),
             local_only: !config.needs_tokens() && !config.allow_remote_without_auth,
             is_tls: config.tls.is_some(),
         }
@@ -208,12 +213,9 @@ impl Auth {
         self.issuers.iter().map(|it| &**it).find(|it| it.settings.issuer == iss)
     }
 
-    pub(crate) fn has_databases(&self) -> bool {
-        !self.databases.is_empty()
-    }
-
-    pub(crate) fn is_database(&self, resource: &str) -> bool {
-        self.databases.contains(resource)
+    /// Whether the text of a resource's errors needs the role `write`.
+    pub(crate) fn has_private_errors(&self, resource: &str) -> bool {
+        self.databases.contains(resource) || self.workers.contains(resource)
     }
 
     /// Checks whether a request with these headers is allowed, if it needs this role.

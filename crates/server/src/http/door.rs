@@ -34,7 +34,7 @@ pub use self::{
 };
 pub(crate) use self::{
     app::Switch,
-    hiding::{OF_DATABASE, may_quote_database},
+    hiding::{PRIVATE, may_quote_error},
     permit::{RequestPermit, Unchanged},
     routes::Way,
     tokens::Tokens,

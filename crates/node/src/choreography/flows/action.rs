@@ -13,7 +13,7 @@ use handfast_node_base::{
     },
     problem::Problem,
 };
-use handfast_node_coordinator::{checks::Trace, next_try::TryStarter, quote_without_stack};
+use handfast_node_coordinator::{checks::Trace, message_without_exception, next_try::TryStarter};
 use handfast_wire::{self as wire, BranchKind, OnOverdue, Wait};
 use serde_json::Value;
 
@@ -192,9 +192,9 @@ impl Flows {
             }
             _ => return,
         };
-        let reason = last.reason.filter(|_| last.outcome == wire::Outcome::Aborted);
+        let reason = last.reason.as_ref().filter(|_| last.outcome == wire::Outcome::Aborted);
         let why = reason.map(|it| {
-            let message = quote_without_stack(&last.branches, &it.message);
+            let message = message_without_exception(&last, it);
             format!("{} aborted: {}: {message}", last.gid, it.code)
         });
         action.error = action.error.take().or(why);

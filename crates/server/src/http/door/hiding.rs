@@ -20,15 +20,15 @@ use crate::http::{
 };
 
 const HIDDEN: &str = "(hidden)";
-pub(crate) const OF_DATABASE: &str =
-    "(hidden: a database may repeat the input; the role `write` sees it)";
+pub(crate) const PRIVATE: &str = "(hidden: it may quote personal data; the role `write` sees it)";
 
 /// The beginnings of the routes that answer with nothing but data.
 const ONLY_DATA: [&str; 3] = ["/v1/events", "/v1/streams/", "/v1/snapshots/"];
 /// The routes that answer with definitions, which are program text.
 const ONLY_DEFINITIONS: [&str; 3] = ["/v1/sagas/{name}", "/v1/schemas", "/v1/schemas/{*type}"];
 /// The routes whose answers have the errors of branches.
-const WITH_ERRORS: [&str; 5] = [
+const WITH_ERRORS: [&str; 6] = [
+    "/v1/workers",
     "/v1/transactions",
     "/v1/transactions/{gid}",
     "/v1/sagas/{name}/runs",
@@ -46,6 +46,9 @@ const QUOTING_CODES: [&str; 6] = [
 ];
 /// In an entry of the audit trail: the error by which a bulk command has selected.
 const SELECTED_ERROR: &str = "filter.error";
+
+/// Its answer has the response that a caller got, which may carry a new token.
+const ONE_KEY: &str = "/v1/keys/{scope}/{key}";
 
 /// The fields that hold data.
 const DATA: [&str; 9] =
@@ -99,31 +102,29 @@ pub(super) fn check_request(
     Err(Problem::new(&codes::FORBIDDEN, detail).cure("Use a token without `payloads = false`."))
 }
 
-/// A list by `error` would tell the role `read` whether it has guessed a database's error.
+/// A list by `error` would tell the role `read` whether it has guessed a private error.
 fn check_error_filter(auth: &Auth, query: &str) -> Result<(), Problem> {
     let pairs = || form_urlencoded::parse(query.as_bytes());
     let resource = pairs().find(|(name, _)| name == "resource").map(|(_, value)| value);
-    if !pairs().any(|(name, _)| name == "error") || !may_select_database(auth, resource.as_deref())
-    {
+    if !pairs().any(|(name, _)| name == "error") || !may_select_private(auth, resource.as_deref()) {
         return Ok(());
     }
-    let detail = "`error` may select by a database's error, which the role `read` does not see";
-    let cure = "Add a `resource` that is not a database, or use a token of the role `write`.";
+    let detail = "`error` may select by a database's error or a function's exception, which the \
+                  role `read` does not see";
+    let cure =
+        "Add a `resource` that is a service or a broker, or use a token of the role `write`.";
     Err(Problem::new(&codes::FORBIDDEN, detail).cure(cure))
 }
 
-/// Whether a list's filter with this `resource` can select the errors of a database.
-fn may_select_database(auth: &Auth, resource: Option<&str>) -> bool {
-    match resource {
-        None | Some("") => auth.has_databases(),
-        Some(name) => auth.is_database(name),
-    }
+/// Whether a list's filter with this `resource` can select private errors.
+fn may_select_private(auth: &Auth, resource: Option<&str>) -> bool {
+    resource.is_none_or(|name| name.is_empty() || auth.has_private_errors(name))
 }
 
 /// Whether the responses of a route may have parts that this caller must not see.
 pub(super) fn applies(rights: &Rights, route: &str) -> bool {
     match rights.sees_payloads {
-        true => rights.role == Role::Read && WITH_ERRORS.contains(&route),
+        true => rights.role == Role::Read && (WITH_ERRORS.contains(&route) || route == ONE_KEY),
         false => route.starts_with("/v1/") && !ONLY_DEFINITIONS.contains(&route),
     }
 }
@@ -135,15 +136,23 @@ pub(super) async fn hide(auth: &Auth, rights: &Rights, route: &str, shown: Respo
     }
     let (mut parts, body) = shown.into_parts();
     let bytes = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-    let Ok(mut answer) = serde_json::from_slice::<Value>(&bytes) else {
+    let Ok(mut answer) = handfast_client::wire::from_node::<Value>(&bytes) else {
         return Problem::new(&codes::NOT_READY, "the answer was cut off").into_response();
     };
     match rights.sees_payloads {
-        true => hide_errors_of_databases(auth, &mut answer),
+        true if route == ONE_KEY => hide_stored_body(&mut answer),
+        true => hide_private_errors(auth, &mut answer),
         false => hide_payloads(&mut answer),
     }
     parts.headers.remove(header::CONTENT_LENGTH);
     Response::from_parts(parts, Body::from(answer.to_string()))
+}
+
+fn hide_stored_body(key: &mut Value) {
+    if let Some(response) = key.get_mut("response").and_then(Value::as_object_mut) {
+        response.remove("base64");
+        hide_texts(response, &["body"]);
+    }
 }
 
 fn hide_payloads(value: &mut Value) {
@@ -170,23 +179,27 @@ fn hide_payloads(value: &mut Value) {
     }
 }
 
-/// A database's error can repeat a parameter in any form, so none of its text is shown.
-fn hide_errors_of_databases(auth: &Auth, value: &mut Value) {
+/// A database's error or a function's exception can quote data in any form, so none of its text is
+/// shown.
+fn hide_private_errors(auth: &Auth, value: &mut Value) {
     let fields = match value {
         Value::Array(all) => {
-            return all.iter_mut().for_each(|it| hide_errors_of_databases(auth, it));
+            return all.iter_mut().for_each(|it| hide_private_errors(auth, it));
         }
         Value::Object(fields) => fields,
         _ => return,
     };
     hide_in_transaction(auth, fields);
-    if fields.get("filter.resource").is_none_or(|it| is_at_database(auth, Some(it))) {
+    if fields.get("filter.resource").is_none_or(|it| is_private(auth, Some(it))) {
         hide_texts(fields, &[SELECTED_ERROR]);
     }
+    let failures = fields.get_mut("recent_failures").and_then(Value::as_array_mut);
+    let failures = failures.into_iter().flatten().filter_map(Value::as_object_mut);
+    failures.for_each(|failure| hide_texts(failure, &["message"]));
     if fields.get("code").is_some_and(is_code_of_statement) {
         hide_texts(fields, &["message"]);
     }
-    if is_at_database(auth, fields.get("resource")) {
+    if is_private(auth, fields.get("resource")) {
         hide_texts(fields, &["last_answer"]);
         if fields.contains_key("failed_attempts") {
             hide_texts(fields, &["message", "stack"]);
@@ -201,25 +214,25 @@ fn hide_errors_of_databases(auth: &Auth, value: &mut Value) {
     }
     // The filter of a concern must be one that the reader may send.
     if let Some(Value::Object(filter)) = fields.get_mut("filter")
-        && may_select_database(auth, filter.get("resource").and_then(Value::as_str))
+        && may_select_private(auth, filter.get("resource").and_then(Value::as_str))
     {
         filter.remove("error");
     }
     let own = fields.iter_mut().filter(|(name, _)| !DATA.contains(&name.as_str()));
-    own.for_each(|(_, value)| hide_errors_of_databases(auth, value));
+    own.for_each(|(_, value)| hide_private_errors(auth, value));
 }
 
 fn hide_in_transaction(auth: &Auth, transaction: &mut Map<String, Value>) {
     let Some(Value::Array(branches)) = transaction.get("branches") else { return };
-    let at_databases = branches.iter().filter(|it| is_at_database(auth, it.get("resource")));
-    let names: Vec<Value> = at_databases.map(|branch| branch["name"].clone()).collect();
-    let at_databases = Vec::from_iter(names.iter().filter_map(Value::as_str));
+    let private = branches.iter().filter(|it| is_private(auth, it.get("resource")));
+    let names: Vec<Value> = private.map(|branch| branch["name"].clone()).collect();
+    let private = Vec::from_iter(names.iter().filter_map(Value::as_str));
     let reason = transaction.get_mut("reason").filter(|it| {
         let (code, branch) = (it["code"].as_str().unwrap_or_default(), it["branch"].as_str());
-        is_code_of_statement(&it["code"]) || may_quote_database(code, branch, &at_databases)
+        is_code_of_statement(&it["code"]) || may_quote_error(code, branch, &private)
     });
     let reason = reason.and_then(|it| it.get_mut("message"));
-    let reason = reason.map(|message| std::mem::replace(message, OF_DATABASE.into()));
+    let reason = reason.map(|message| std::mem::replace(message, PRIVATE.into()));
     let reason = reason.as_ref().and_then(Value::as_str);
     let Some(Value::Array(timeline)) = transaction.get_mut("timeline") else { return };
     for entry in timeline.iter_mut().filter_map(Value::as_object_mut) {
@@ -227,26 +240,29 @@ fn hide_in_transaction(auth: &Auth, transaction: &mut Map<String, Value>) {
             hide_texts(entry, &["detail"]);
             let attempt = entry.get_mut("attempt").and_then(Value::as_object_mut);
             attempt.into_iter().for_each(|attempt| hide_texts(attempt, &["answer"]));
+        } else if reason.is_some() && entry.contains_key("results") {
+            // The decision quotes only a part of the reason.
+            hide_texts(entry, &["detail"]);
         } else if let Some((Value::String(detail), reason)) =
             entry.get_mut("detail").zip(reason.filter(|it| !it.is_empty()))
         {
-            *detail = detail.replace(reason, OF_DATABASE);
+            *detail = detail.replace(reason, PRIVATE);
         }
     }
 }
 
-/// Whether the message of an abort may have the error of one of the branches `at_databases`.
-pub(crate) fn may_quote_database(code: &str, branch: Option<&str>, at_databases: &[&str]) -> bool {
+/// Whether the message of an abort may have the error of one of the branches `private`.
+pub(crate) fn may_quote_error(code: &str, branch: Option<&str>, private: &[&str]) -> bool {
     match branch {
         // It lists the last errors of all branches that were late.
-        _ if code == "deadline" => !at_databases.is_empty(),
-        Some(branch) => QUOTING_CODES.contains(&code) && at_databases.contains(&branch),
+        _ if code == "deadline" => !private.is_empty(),
+        Some(branch) => QUOTING_CODES.contains(&code) && private.contains(&branch),
         None => false,
     }
 }
 
-fn is_at_database(auth: &Auth, resource: Option<&Value>) -> bool {
-    resource.and_then(Value::as_str).is_some_and(|name| auth.is_database(name))
+fn is_private(auth: &Auth, resource: Option<&Value>) -> bool {
+    resource.and_then(Value::as_str).is_some_and(|name| auth.has_private_errors(name))
 }
 
 /// Whether a database has refused a statement with this code.
@@ -258,7 +274,7 @@ fn is_code_of_statement(code: &Value) -> bool {
 fn hide_texts(fields: &mut Map<String, Value>, names: &[&str]) {
     for name in names {
         if let Some(Value::String(text)) = fields.get_mut(*name) {
-            replace(text, OF_DATABASE);
+            replace(text, PRIVATE);
         }
     }
 }
