@@ -29,7 +29,7 @@ USER 10001:10001
 # have none.
 WORKDIR /var/lib/handfast
 VOLUME ["/var/lib/handfast"]
-# On this address a node does not start without tokens.
+# On this address a node needs tokens, and either TLS or `allow_remote_without_tls`.
 ENV HANDFAST_LISTEN=0.0.0.0:7400
 EXPOSE 7400
 

@@ -14,7 +14,7 @@ import proxy
 from files import CHART, DEPLOY, Container, compose, dockerfile, image, pods, render, run
 from stage import HOST, Stage, until
 
-REQUIRED = {"image": "handfast", "secretName": "secrets"}
+REQUIRED = {"image": "handfast", "secretName": "secrets", "tls": {"allowPlainText": True}}
 MONITORED = {"serviceMonitor": {"enabled": True}}
 STORE = {"url": "postgres://handfast@postgres:5432/handfast"}
 RESOURCE = """
@@ -267,6 +267,7 @@ def the_chart_refuses_wrong_values(_: Trial) -> None:
     wrong: list[tuple[dict[str, Any], str]] = [
         ({"image": ""}, "set image"),
         ({"secretName": ""}, "set secretName"),
+        ({"tls": {}}, "in plain text"),
         ({"fullnameOverride": "1.0"}, "no name for a Service"),
         ({"commonLabels": {"cost-centre": 7}}, "/commonLabels/cost-centre"),
         ({"replicas": 2}, "'replicas' not allowed"),

@@ -358,6 +358,15 @@ impl Config {
                  `allow_remote_without_auth` to let everybody in",
             );
         }
+        let allows_plain_text = layers.switch("allow_remote_without_tls");
+        if remote && !is_open && !layers.is_given("tls.cert_file") && !allows_plain_text {
+            layers.fault(
+                "listen",
+                "not a loopback address, so tokens would cross the network in plain text: set \
+                 `tls.cert_file` and `tls.key_file`; or `allow_remote_without_tls`, if a mesh or \
+                 a proxy encrypts the traffic",
+            );
+        }
     }
 }
 

@@ -147,11 +147,13 @@ fn without_tokens_it_listens_on_loopback_only_unless_told_otherwise() {
     let open = || Given::nothing().flag("listen", "0.0.0.0:7400");
     assert!(open().error().contains("not a loopback address"));
     open().flag("allow_remote_without_auth", "true").load().unwrap();
-    open()
-        .flag("auth.tokens.ops.role", "operate")
-        .flag("auth.tokens.ops.sha256", &"ab".repeat(32))
-        .load()
-        .unwrap();
+    let guarded = || {
+        open()
+            .flag("auth.tokens.ops.role", "operate")
+            .flag("auth.tokens.ops.sha256", &"ab".repeat(32))
+    };
+    assert!(guarded().error().contains("in plain text"));
+    guarded().flag("allow_remote_without_tls", "true").load().unwrap();
     Given::nothing().flag("listen", "[::1]:7400").load().unwrap();
     Given::nothing().flag("listen", "localhost:7400").load().unwrap();
 }

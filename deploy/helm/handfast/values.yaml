@@ -53,6 +53,8 @@ tls:
   # A Secret with tls.crt and tls.key; the API then speaks only TLS. A cluster also needs ca.crt,
   # and the name *.NAME-nodes.NAMESPACE.svc in the certificate, where NAME is the Service's.
   secretName: ""
+  # Serves tokens without a certificate, for a network that a mesh encrypts.
+  allowPlainText: false
 
 # The setting `stop_grace_ms`. The pods' grace period follows from it.
 stopGraceMs: 10000

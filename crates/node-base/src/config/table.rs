@@ -153,6 +153,11 @@ const OF_NODE: &[Setting] = &[
         "Without tokens, the node listens only on loopback addresses. `true` removes this \
          restriction: anyone who can reach the port can then run statements on every resource.",
     ),
+    switch(
+        "allow_remote_without_tls",
+        "With tokens but without a certificate, the node listens only on loopback addresses. \
+         `true` removes this restriction, for a network that a mesh or a proxy encrypts.",
+    ),
     text(
         "cluster",
         "1 to 16 of `a-z 0-9 -`",

@@ -74,6 +74,10 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- if .Values.tls.secretName }}
 - --set=tls.cert_file=/run/secrets/tls/tls.crt
 - --set=tls.key_file=/run/secrets/tls/tls.key
+{{- else if .Values.tls.allowPlainText }}
+- --set=allow_remote_without_tls=true
+{{- else if include "handfast.tokens" . | fromYaml }}
+{{- fail "tokens would cross the network in plain text: set tls.secretName, or tls.allowPlainText if a mesh encrypts the traffic" }}
 {{- end }}
 {{- if .Values.store.url }}
 {{- if regexMatch "://[^/@]*:[^/@]*@|[?&]password=" .Values.store.url }}

@@ -30,7 +30,8 @@ pub fn configuration(plan: &Plan) -> String {
 # Marks this node's branches in the databases. Give each environment its own name.
 {}
 
-# 0.0.0.0:7400 serves other machines, too.
+# 0.0.0.0:7400 serves other machines, too. That needs [tls], or a mesh that encrypts and this:
+# allow_remote_without_tls = true
 listen = {}
 
 # Finished transactions are kept this long. It must be longer than any caller retries.
@@ -53,7 +54,7 @@ listen = {}
     let (cert, key) = plan.tls.clone().unzip();
     let _ = write!(
         text,
-        "\n# Without a certificate, tokens cross the network in plain text.\n[tls]\n{}\n{}\n",
+        "\n# Keeps tokens secret on their way from other machines.\n[tls]\n{}\n{}\n",
         setting("cert_file", cert.as_deref(), "node.pem"),
         setting("key_file", key.as_deref(), "node.key"),
     );
