@@ -18,7 +18,7 @@ fn a_running_node_is_restored_with_every_feature() {
     let world = World::new();
     let node = world.serve("a");
     node.fill();
-    let backup = format!("backup file {}", node.flag());
+    let backup = format!("backup file --with-keys {}", node.flag());
     let written: Value = serde_json::from_str(&world.ok(&format!("{backup} --json"))).unwrap();
     assert_eq!(fs::metadata(world.path("file")).unwrap().permissions().mode() & 0o777, 0o600);
     let verified = world.ok("backup verify file --json");
@@ -49,7 +49,7 @@ fn a_stopped_node_goes_through_pipes() {
     for (reader, says) in
         [("backup verify -", "ok: backup"), ("restore - --data-dir b", "restored")]
     {
-        let mut writer = world.command("backup - --data-dir a");
+        let mut writer = world.command("backup - --with-keys --data-dir a");
         let mut writer = writer.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
         let read = world.command(reader).stdin(writer.stdout.take().unwrap()).output().unwrap();
         let (code, out, err) = ended(read);
@@ -62,7 +62,7 @@ fn a_stopped_node_goes_through_pipes() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let (code, _, err) =
-        ended(world.command("backup - --data-dir a").stdout(writer).output().unwrap());
+        ended(world.command("backup - --with-keys --data-dir a").stdout(writer).output().unwrap());
     assert!(code == 1 && err.contains("failed to write"), "{err}");
 }
 
@@ -74,9 +74,11 @@ fn a_newer_file_of_keys_keeps_a_subject_forgotten() {
     let written = world.ok(&format!("backup old --keys-file old.keys --json {}", node.flag()));
     assert_eq!(written, world.ok("backup verify old --json"));
     assert!(!world.ok("backup verify old").lines().any(|line| line.starts_with("subjects")));
+    world.fails(&format!("backup unsaid {}", node.flag()), 2, "--keys-file, or say --with-keys");
+    assert!(!world.path("unsaid").exists() && !world.path("unsaid.partial").exists());
     node.forget("ada");
     world.ok(&format!("backup new.keys --only-keys {}", node.flag()));
-    world.ok(&format!("backup new {}", node.flag()));
+    world.ok(&format!("backup new --with-keys {}", node.flag()));
     drop(node);
     world.fails("restore old --data-dir b", 2, "in a file of their own");
     world.fails("restore old.keys --data-dir b", 2, "has only the keys");
@@ -153,7 +155,7 @@ fn readers_that_stall_hold_up_only_other_backups() {
     node.append_much();
     let stalled = [(); 2].map(|()| node.begin("GET /v1/backup", &Value::Null));
     assert_eq!([stalled[0].0, stalled[1].0], [200, 200]);
-    world.fails(&format!("backup file {}", node.flag()), 4, "2 backups are running");
+    world.fails(&format!("backup file --with-keys {}", node.flag()), 4, "2 backups are running");
     node.fill();
     drop(stalled);
     // The node frees their places when it next writes to them.
@@ -165,7 +167,7 @@ fn readers_that_stall_hold_up_only_other_backups() {
 fn a_damaged_file_is_refused_with_the_place() {
     let world = World::new();
     world.serve("a").fill();
-    world.ok("backup file --data-dir a");
+    world.ok("backup file --with-keys --data-dir a");
     let mut bytes = fs::read(world.path("file")).unwrap();
     let event = bytes.windows(7).rposition(|window| window == b"account").unwrap();
     fs::write(world.path("cut"), &bytes[..event]).unwrap();

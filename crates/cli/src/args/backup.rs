@@ -18,6 +18,9 @@ pub struct Backup {
     /// Write the keys of subjects to this file instead, so that they can expire sooner.
     #[arg(long, value_name = "FILE")]
     pub keys_file: Option<PathBuf>,
+    /// Keep the keys of subjects in the backup: its restore brings back whom you forget later.
+    #[arg(long, conflicts_with_all = ["keys_file", "only_keys"])]
+    pub with_keys: bool,
     /// Write only the keys of subjects: a newer file of keys for earlier backups.
     #[arg(long, conflicts_with_all = ["keys_file", "moves"])]
     pub only_keys: bool,

@@ -12,8 +12,10 @@ use std::{
     path::Path,
 };
 
+use handfast_backup::Header;
 use handfast_backup::{Cut, Error, Kind, Move, NewFile, Reader, Summary};
 use handfast_client::wire::BackupQuery;
+use handfast_storage::{Part, StoreName};
 use indicatif::HumanBytes;
 use tokio::task::block_in_place;
 
@@ -112,10 +114,24 @@ fn copy(
         None => &mut stdout()?,
     };
     let (to_keys, show) = (keys.as_mut().map(|keys| keys as _), |progress| bar.show(progress));
-    let summary = open()?.with_progress(&show).copy(to, to_keys)?;
+    let reader = open()?;
+    check_keys_have_a_place(reader.header(), args)?;
+    let summary = reader.with_progress(&show).copy(to, to_keys)?;
     // The keys first: a backup that has its name has its keys.
     keys.into_iter().chain(new).try_for_each(NewFile::finish)?;
     Ok(summary)
+}
+
+/// A key in a backup outlives the command to forget its subject, so that must be a choice.
+fn check_keys_have_a_place(header: &Header, args: &Backup) -> Result<(), Failure> {
+    let has_keys =
+        header.parts.iter().any(|it| it.part == Part::Store(StoreName::Subjects) && it.items > 0);
+    if !has_keys || args.keys_file.is_some() || args.with_keys || args.only_keys {
+        return Ok(());
+    }
+    let why = "the node has keys of subjects, and a restore of them would bring back the people \
+               whom you forget later";
+    Err(Failure::new(Exit::Usage, why).cure("give them a --keys-file, or say --with-keys"))
 }
 
 /// Stdout without its buffer for lines.

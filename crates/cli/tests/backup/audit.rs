@@ -41,7 +41,7 @@ fn a_backup_and_a_move_have_the_trail() {
     let world = World::new();
     let node = world.serve("a");
     node.ok("POST /v1/retention:set", &json!({ "prefix": "old-", "max_count": 5 }));
-    world.ok(&format!("backup file {}", node.flag()));
+    world.ok(&format!("backup file --with-keys {}", node.flag()));
     let set = "done POST /v1/retention:set";
     assert_eq!(trail(&world, &node), ["done GET /v1/backup", set]);
     drop(node);

@@ -17,14 +17,14 @@ fn a_backup_that_breaks_off_leaves_no_file() {
     let node = Server::start(serve);
     node.append_much();
     // By then the node has sent more than the buffers of the connection hold.
-    world.fails(&format!("backup file {}", node.flag()), 1, "in the part `events`");
+    world.fails(&format!("backup file --with-keys {}", node.flag()), 1, "in the part `events`");
     assert!(!world.path("file").exists() && !world.path("file.partial").exists());
     drop(node);
     for stop in ["in_backup:3", "before_backup_renamed"] {
-        killed(&world, "backup file --data-dir a", stop);
+        killed(&world, "backup file --with-keys --data-dir a", stop);
         assert!(!world.path("file").exists(), "{stop}");
     }
-    world.ok("backup file --data-dir a");
+    world.ok("backup file --with-keys --data-dir a");
     assert!(!world.path("file.partial").exists());
     world.ok("backup verify file");
 }

@@ -45,7 +45,7 @@ fn a_node_moves_into_a_store_and_back() {
     world.fails(&format!("backup out --move {store}"), 1, "Stop all nodes");
     let open = json!({ "gid": "block", "open": true, "deadline_ms": 600_000 });
     node.ok("POST /v1/transactions", &open);
-    world.ok(&format!("backup online {}", node.flag()));
+    world.ok(&format!("backup online --with-keys {}", node.flag()));
     node.ok("POST /v1/transactions/block:abort", &json!({}));
     world.fails(&format!("restore online {store}"), 1, "is not empty");
     drop(node);
