@@ -290,7 +290,7 @@ fn needed(branches: &[Branch], order: &Order, index: usize) -> BTreeSet<usize> {
 /// Warns if an undo or cancel uses the output of its own branch. There is no output if the answer
 /// was lost, and then the undo is needed most.
 fn needs_output(branch: &Branch) -> Option<SagaFinding> {
-    if branch.without_output == Some(WithoutOutput::Continue) {
+    if branch.wait || branch.without_output == Some(WithoutOutput::Continue) {
         return None;
     }
     let uses = template::uses_in_definition(branch).unwrap_or_default();

@@ -76,7 +76,7 @@ fn a_wait_waits_for_one_thing_and_does_nothing() {
     let cases = [
         ("kind: wait", "bad_wait", "waits for nothing"),
         ("kind: wait, delay_ms: 1, resource: r", "bad_wait", "no `resource`"),
-        ("kind: wait, delay_ms: 1, undo: GET /", "bad_wait", "no `undo`"),
+        ("kind: wait, delay_ms: 1, undo: GET /", "bad_wait", "`undo` goes with `signal`"),
         ("kind: wait, delay_ms: 1, signal: s", "bad_wait", "is `within`"),
         ("kind: wait, within_ms: 1", "bad_wait", "goes with `signal`"),
         ("kind: wait, signal: 'a b'", "bad_wait", "cannot be called"),

@@ -217,6 +217,24 @@ async fn a_data_directory_of_format_14_opens() {
     }
 }
 
+#[tokio::test]
+async fn a_data_directory_of_format_15_opens() {
+    let service = Service::start(|_| (200, json!({}))).await;
+    let flags = [("cluster", "fixture"), ("resources.bank.url", service.url.as_str())];
+    let world = World::over(data_directory(&[("format-15", "data")]), &flags);
+    ends(&world, "order:unused-9c3d18585e433b04998a", "committed").await;
+    world.post("/v1/transactions/order:abort", "").await;
+    ends(&world, "order", "aborted").await;
+    for charge in ["first", "second"] {
+        let signal = json!({ "name": "payment", "data": { "charge": charge } });
+        let again = world.post("/v1/transactions/order:signal", signal).await.body;
+        assert_eq!(again["status"], "repeated", "{again}");
+        ends(&world, again["unused_as"].as_str().unwrap(), "committed").await;
+    }
+    let refunded = service.heard().into_iter().map(|call| call.body["charge"].clone());
+    assert_eq!(Vec::from_iter(refunded), ["second", "first"]);
+}
+
 /// Neither saga has an edition, and `order` has a step that a new definition could not have.
 #[tokio::test]
 async fn open_runs_of_0_6_0_keep_their_keys_and_requests() {

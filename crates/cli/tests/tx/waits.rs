@@ -66,7 +66,7 @@ fn a_signal_counts_once_and_a_delayed_delivery_is_not_in_doubt() {
     let signal = ["tx", "signal", "p-1", "payment", "--data", r#"{"sum":12345678901234567890.10}"#];
     says(&node, &signal, 0, &["branch paid: the signal has taken effect"]);
     says(&node, &signal, 0, &["counts once"]);
-    says(&node, &signal[..4], 1, &["WITH DIFFERENT DATA"]);
+    says(&node, &signal[..4], 1, &["does not use the signal", "p-1:unused-"]);
 
     let again = ["saga", "run", "purchase", "--gid", "p-1", "--input", r#"{"price":5}"#, "--wait"];
     says(&node, &again, 0, &["12345678901234567890.10"]);

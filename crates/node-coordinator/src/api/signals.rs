@@ -114,7 +114,8 @@ impl ScopedApi<'_> {
         let name = &*signal.name;
         if let Some(known) = &known
             && let signal = SignalForRun::new((gid, known), name, &data)?
-            && let Some(receipt) = self.receipt_if_undone(gid, &signal).await?
+            && signal.has_id()
+            && let Some(receipt) = self.receipt_if_handed_over(gid, &signal).await?
         {
             return Ok(receipt);
         }

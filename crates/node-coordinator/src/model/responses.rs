@@ -131,7 +131,8 @@ impl<'a> CallRules<'a> {
         (verb, branch): (Verb, Index),
         of_resource: Option<&'a Responses>,
     ) -> Self {
-        let is_act = matches!(verb, Verb::Do | Verb::Try | Verb::Deliver);
+        let is_act =
+            matches!(verb, Verb::Do | Verb::Try | Verb::Deliver) && !filling.undoes_signal();
         let has_only_own = verb == Verb::Ask || verb == Verb::Do && filling.is_polled(branch);
         let calls = filling.calls(branch).filter(|_| !has_only_own);
         let poll = calls.and_then(|calls| calls.poll.as_deref()).filter(|_| verb == Verb::Do);

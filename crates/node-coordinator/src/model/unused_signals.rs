@@ -5,6 +5,8 @@
 //! depends only on the run's first gid and the signal's id, so each id is undone once, whoever
 //! begins that, and in whichever try.
 
+use std::collections::BTreeMap;
+
 use handfast_core::{
     limits::NAME_BYTES_MAX,
     plan::{Call, Calls, Kind, Planned, SignalOfRun},
@@ -23,7 +25,7 @@ use handfast_saga::{
 };
 use handfast_wire::{self as wire, template::escape};
 use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, value::RawValue};
 use sha2::{Digest as _, Sha256};
 
 use super::{
@@ -36,6 +38,7 @@ use super::{
 
 const GID_INFIX: &str = ":unused-";
 const HASH_DIGITS: usize = 20;
+const SORTED_DEPTH_MAX: usize = 16;
 
 /// A signal for a run, with what the run's plan says about it.
 pub(crate) struct SignalForRun<'a> {
@@ -53,6 +56,8 @@ pub(crate) struct UnusedSignal {
     /// The copy of the wait.
     pub(crate) wait: wire::Branch,
     signal: SignalOfRun,
+    /// The gid of the run's first try.
+    first_gid: String,
     name: String,
     /// The delivery, as JSON.
     pub(crate) undo: Option<String>,
@@ -82,6 +87,10 @@ impl<'a> SignalForRun<'a> {
         data: &'a str,
     ) -> Self {
         Self { gid, known, name, data: if data.is_empty() { "null" } else { data }, id: None }
+    }
+
+    pub(crate) fn data(&self) -> &str {
+        self.data
     }
 
     pub(crate) fn has_id(&self) -> bool {
@@ -124,6 +133,7 @@ impl<'a> SignalForRun<'a> {
             gid: self.own_gid(),
             wait,
             signal: SignalOfRun { gid: gid.into(), value },
+            first_gid: self.first_gid().into(),
             name: name.into(),
             undo: rules.signal_undo.clone().filter(|_| self.has_id()),
             cause: cause.into(),
@@ -134,14 +144,40 @@ impl<'a> SignalForRun<'a> {
         })
     }
 
+    /// As [`Self::unused`], but without its undo if an operator may have resolved a wait for it.
+    pub(crate) fn unused_unless_declared(&self, cause: &str) -> Option<UnusedSignal> {
+        let mut waits = self.known.rules_of_signal(self.name);
+        if waits.all(|(at, _)| self.known.declared_signal(at).is_none()) {
+            return self.unused(cause);
+        }
+        let cause = "an operator has resolved its wait. If that was for this very signal, it needs \
+                     no refund of its own";
+        Some(UnusedSignal { undo: None, ..self.unused(cause)? })
+    }
+
+    fn first_gid(&self) -> &str {
+        restart_of(self.known).map_or(without_try(self.gid), |it| &it.first_gid)
+    }
+
     /// It begins like the run's gid, so that it stays within a token's prefix.
     fn own_gid(&self) -> String {
-        let first = restart_of(self.known).map_or(without_try(self.gid), |it| &it.first_gid);
-        let content = (first, self.name, &self.id, self.id.is_none().then_some(self.data));
+        let first = self.first_gid();
+        let data = self.id.is_none().then(|| with_sorted_keys(self.data, SORTED_DEPTH_MAX));
+        let content = (first, self.name, &self.id, data);
         let hash = Sha256::digest(serde_json::to_vec(&content).expect("only texts"));
         let room = NAME_BYTES_MAX - GID_INFIX.len() - HASH_DIGITS;
         format!("{}{GID_INFIX}{}", &first[..first.len().min(room)], hex(&hash[..HASH_DIGITS / 2]))
     }
+}
+
+/// A sender may write the keys of a repeat in another order. Numbers keep all their digits.
+fn with_sorted_keys(json: &str, depth: usize) -> String {
+    let fields = serde_json::from_str::<BTreeMap<String, &RawValue>>(json);
+    let Some(fields) = fields.ok().filter(|_| depth > 0) else { return json.into() };
+    let field = |(name, value): (String, &RawValue)| {
+        format!("{}:{}", Json::from(name), with_sorted_keys(value.get(), depth - 1))
+    };
+    format!("{{{}}}", Vec::from_iter(fields.into_iter().map(field)).join(","))
 }
 
 /// The id of a signal; `None` if its waits declare none, or one of several signals has none.
@@ -198,7 +234,7 @@ impl UnusedSignal {
 
     /// Its own labels, and those of the run as far as they fit.
     pub(crate) fn labels(&self) -> wire::Labels {
-        let own = [("for".to_owned(), self.signal.gid.clone()), (SIGNAL.into(), self.name.clone())];
+        let own = [("for".to_owned(), self.first_gid.clone()), (SIGNAL.into(), self.name.clone())];
         own.into_iter().chain(self.labels.clone()).fold(wire::Labels::new(), |all, (name, text)| {
             let mut more = all.clone();
             more.entry(name).or_insert(text);
@@ -207,9 +243,10 @@ impl UnusedSignal {
     }
 
     fn call_for_operator(&self, name: &str) -> Branch {
-        let Self { signal: SignalOfRun { gid, .. }, name: signal, cause, wait, .. } = self;
+        let Self { name: signal, cause, wait, .. } = self;
+        // Without the gid, so that the overview groups those of many runs.
         let why = format!(
-            "`{gid}` has not used the signal `{signal}`: {cause}. Its data is the output of `{}`; \
+            "its run has not used the signal `{signal}`: {cause}. Its data is the output of `{}`; \
              if it is a payment, refund it; then resolve this branch as done",
             wait.name
         );

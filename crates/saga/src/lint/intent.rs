@@ -16,7 +16,8 @@ use crate::{
     fields::calls,
     functions::{is_own_function, runs_function},
     order::kind,
-    responses::{Form, Meaning, Rule, all_of, rules_of},
+    responses::{Form, Meaning, Rule, all_of, calls_service, rules_of},
+    signals::undo_of,
     template::{self, GID},
 };
 
@@ -32,7 +33,16 @@ pub fn errors_with_resources(
     definition: &Definition,
     rules_at: impl Fn(&str) -> Option<Responses>,
 ) -> Vec<SagaFinding> {
+    let defaults = definition.defaults.as_ref().and_then(|it| it.responses.clone());
     let Ok(mut definition) = crate::expanded(definition) else { return Vec::new() };
+    // The undo of a wait needs a rule of its own wherever that of a step does.
+    for wait in &mut definition.branches {
+        if let Some(mut step) = undo_of(wait).filter(calls_service) {
+            step.act.iter_mut().for_each(|act| act.responses = None);
+            (step.undo, step.responses) = (wait.undo.take(), defaults.clone());
+            *wait = step;
+        }
+    }
     for branch in definition.branches.iter_mut().filter(|it| !runs_function(it)) {
         if let Some(of_resource) = rules_at(&branch.resource) {
             let own = own_rules(branch);

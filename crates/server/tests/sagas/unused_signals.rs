@@ -113,7 +113,7 @@ async fn a_used_payment_stays_and_an_undone_one_counts_in_no_later_try() {
     abort(&world, gid).await;
     let restart = json!({ "reason": "the customer wants it after all", "anyway": true });
     let restarted = world.post(&format!("/v1/transactions/{gid}:restart"), restart).await;
-    assert!(restarted.status < 300, "{}", restarted.body);
+    assert!(restarted.status.is_success(), "{}", restarted.body);
     let next =
         shows(&world, gid, |run| run["restarted_as"].is_string()).await["restarted_as"].take();
     let next = next.as_str().unwrap();
@@ -124,7 +124,8 @@ async fn a_used_payment_stays_and_an_undone_one_counts_in_no_later_try() {
     ends(&world, next, "committed").await;
     assert_eq!(pay(&world, gid, "again").await["status"], "repeated");
     assert_eq!(refunds(&world, &service, gid).await, [json!({ "charge": "early" })]);
-    assert!(unused_of(&world, next).await.is_empty());
+    assert_eq!(pay(&world, gid, "more").await["status"], "ignored");
+    assert_eq!(unused_of(&world, gid).await.len(), 2);
 }
 
 #[tokio::test]
@@ -155,6 +156,10 @@ async fn without_an_undo_an_operator_sees_what_no_wait_has_taken() {
     assert_eq!(json!([second["status"], second["differs"]]), json!(["repeated", true]));
     abort(&world, "aborted").await;
     assert_eq!(pay(&world, "aborted", "late").await["code"], "too_late");
+    for resent in ["early", "second"] {
+        let receipt = pay(&world, "aborted", resent).await;
+        assert!(receipt["status"] == "repeated" && receipt["unused_as"].is_string(), "{receipt}");
+    }
     go_to(&world, "skipped", "go", "packed").await;
     signal(&world, "skipped", "packed", json!({})).await;
     ends(&world, "skipped", "committed").await;
@@ -163,7 +168,7 @@ async fn without_an_undo_an_operator_sees_what_no_wait_has_taken() {
     let [unused] = &unused_of(&world, "skipped").await[..] else { panic!("it has one") };
     let shown = shows(&world, unused, |it| it["stuck"] == true).await;
     assert_eq!(shown["branches"][0]["output"], json!({ "charge": "early" }));
-    assert!(shown.to_string().contains("`skipped` has not used the signal `payment`"), "{shown}");
+    assert!(shown.to_string().contains("its run has not used the signal `payment`"), "{shown}");
     let resolve = json!({ "branch": "undo", "outcome": "committed", "reason": "refunded" });
     world.post(&format!("/v1/transactions/{unused}:resolve"), resolve).await;
     ends(&world, unused, "committed").await;
@@ -179,6 +184,56 @@ async fn a_payment_for_a_wait_that_an_operator_has_ended_is_left_to_an_operator(
     let unused = pay(&world, "o", "slow").await["unused_as"].take();
     shows(&world, unused.as_str().unwrap(), |it| it["stuck"] == true).await;
     assert!(service.calls().is_empty());
+}
+
+#[tokio::test]
+async fn the_payment_of_a_resolved_wait_is_not_lost_in_an_abort() {
+    let mut definition = order(refunded());
+    let again =
+        json!({ "name": "again", "kind": "wait", "signal": "payment", "if": "paid == null" });
+    definition["branches"][1]["within"] = json!("1h");
+    definition["branches"][1]["on_timeout"] = json!("continue");
+    definition["branches"].as_array_mut().unwrap().insert(2, again);
+    let (world, service) = shop(definition).await;
+    for (gid, output) in [("named", json!({ "charge": "a" })), ("vague", json!({ "by": "phone" }))]
+    {
+        start(&world, gid).await;
+        go_to(&world, gid, "go", "payment").await;
+        let resolve = json!({ "branch": "paid", "outcome": "committed", "reason": "it is paid",
+            "output": output });
+        let resolved = world.post(&format!("/v1/transactions/{gid}:resolve"), resolve).await;
+        assert!(resolved.status.is_success(), "{}", resolved.body);
+        shows(&world, gid, |run| run["waiting"][0]["signal"] == "packed").await;
+    }
+    assert_eq!(pay(&world, "named", "a").await["status"], "repeated");
+    assert!(unused_of(&world, "named").await.is_empty());
+    abort(&world, "named").await;
+    assert_eq!(refunds(&world, &service, "named").await, [json!({ "charge": "a" })]);
+
+    abort(&world, "vague").await;
+    pay(&world, "vague", "b").await;
+    let for_operator = unused_of(&world, "vague").await;
+    for unused in &for_operator {
+        shows(&world, unused, |it| it["stuck"] == true).await;
+    }
+    assert_eq!((for_operator.len(), service.calls().len()), (2, 1));
+}
+
+#[tokio::test]
+async fn a_refund_is_judged_as_an_undo() {
+    let service = Service::start(|_| (409, json!({}))).await;
+    let flags = [("resources.bank.url", &*service.url), ("resources.bank.responses.done", "[409]")];
+    let world = World::new(&flags);
+    let mut definition = order(refunded());
+    definition["defaults"] = json!({ "responses": { "done": ["body.ok == true"] } });
+    let refusal = apply(&world, &definition).await.body.to_string();
+    assert!(refusal.contains("has no `done` for a 2xx"), "{refusal}");
+    let applied = apply(&world, &order(refunded())).await.body.to_string();
+    assert!(!applied.contains("undo_needs_output") && !applied.contains("error"), "{applied}");
+    start(&world, "o").await;
+    pay(&world, "o", "first").await;
+    let unused = pay(&world, "o", "second").await["unused_as"].take();
+    shows(&world, unused.as_str().unwrap(), |it| it["stuck"] == true).await;
 }
 
 #[tokio::test]

@@ -97,7 +97,7 @@ enum Action {
     Apply,
     Delete,
     LeaveQueue,
-    Answer(Effect),
+    Answer(Box<Effect>),
 }
 
 impl State {
@@ -287,7 +287,8 @@ impl Model for Shop {
             Effect::ArmAt { at_ms, .. } => Some(*at_ms) <= fires_to,
             _ => true,
         };
-        actions.extend(state.pending.iter().filter(is_due).cloned().map(Action::Answer));
+        actions
+            .extend(state.pending.iter().filter(is_due).cloned().map(Box::new).map(Action::Answer));
         actions
     }
 
@@ -337,7 +338,8 @@ impl Model for Shop {
         }));
         let is_late = |at: u64| state.wait_ends.is_some_and(|end| at >= end);
         let has_timed_out = state.known().is_some_and(|known| {
-            matches!(&known.decision, Some(Decision::Abort(it)) if it.refusal.code == "wait_timeout")
+            matches!(&known.decision, Some(Decision::Abort(it))
+                if it.refusal.code == "wait_timeout")
         });
         let violated = payments.iter().find_map(|(id, at)| {
             let is_used = state.used() == Some(*id);

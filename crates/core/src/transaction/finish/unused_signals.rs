@@ -4,6 +4,7 @@
 //! | the signal | it is unused if |
 //! |---|---|
 //! | was taken by a wait | the run has aborted, and a wait for that signal has an undo |
+//! | is the output with which an operator has resolved a wait | the same |
 //! | was only kept | no wait has taken it by the decision |
 //!
 //! After the decision, the wait *hands it over*: the driver gives it a transaction of its own. For
@@ -13,7 +14,7 @@ use alloc::vec::Vec;
 
 use crate::{
     rules::Rules,
-    transaction::{Index, Known, Voted, indices},
+    transaction::{Index, Known, Voted, indices, state::history::null_output},
     vote::JsonText,
 };
 
@@ -26,17 +27,35 @@ pub struct RecordedSignal<'a> {
     pub data: &'a str,
     /// Whether any wait has ended with it.
     pub is_taken: bool,
+    /// Whether an operator has given it, as the output of a wait that got no signal.
+    pub is_declared: bool,
 }
 
 impl Known {
     /// The signals that a wait has taken or kept, also one that has turned out to be too late.
     pub fn recorded_signals(&self, wait: Index) -> impl Iterator<Item = RecordedSignal<'_>> {
         let values = self.history(wait).into_iter().flat_map(|it| [&it.late_signal, &it.signal]);
-        values.flatten().filter_map(move |value| {
+        let sent = values.flatten().filter_map(move |value| {
             let (name, data) = self.split_signal_value(wait, value)?;
             let is_taken = indices(self).any(|at| self.taken_signal(at) == Some((name, data)));
-            Some(RecordedSignal { name, data, is_taken })
-        })
+            Some(RecordedSignal { name, data, is_taken, is_declared: false })
+        });
+        sent.chain(self.declared_signal(wait))
+    }
+
+    /// What an operator has given in place of a wait's signal. Its data may be null.
+    pub fn declared_signal(&self, wait: Index) -> Option<RecordedSignal<'_>> {
+        let (rules, recorded) = (self.rules(wait)?, &self.branches[usize::from(wait)]);
+        let lacks_signal = self.signal_data(wait).is_none() && self.skipped(wait).is_none();
+        // For a wait that may continue, null stands for its timeout.
+        let has_timed_out = || rules.continues && recorded.proof == null_output();
+        if recorded.vote != Voted::Yes || !lacks_signal || has_timed_out() {
+            return None;
+        }
+        let first_name = rules.signal_names().first()?;
+        let (name, data) =
+            self.split_signal_value(wait, &recorded.proof).unwrap_or((first_name, "null"));
+        Some(RecordedSignal { name, data, is_taken: true, is_declared: true })
     }
 
     /// The signals that a wait has to hand over.
@@ -52,7 +71,14 @@ impl Known {
                 false => has_undo || !self.drops_unused(signal.name),
             }
         };
-        self.recorded_signals(wait).filter(is_unused).collect()
+        // Later waits keep a copy. Their turn comes before the undos of the steps in between.
+        let is_own = |signal: &RecordedSignal<'_>| {
+            let takers = indices(self)
+                .filter(|at| self.taken_signal(*at) == Some((signal.name, signal.data)));
+            let first = takers.min_by_key(|at| plan.branches[usize::from(*at)].after.len());
+            signal.is_declared || first.is_none_or(|first| first == wait)
+        };
+        self.recorded_signals(wait).filter(is_unused).filter(is_own).collect()
     }
 
     /// The waits that a signal ends. An `id`, `undo` or `unused` of one of them holds for all.

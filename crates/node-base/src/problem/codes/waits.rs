@@ -8,10 +8,11 @@ use super::{Code, codes};
 codes! {
     OF_WAITS:
     BAD_WAIT "bad_wait" 422 "Invalid combination of wait fields"
-        "A wait has no `resource`. It has one of `delay_ms`, `until`, `signal` and `signals`, or \
-         only `require`. A wait for a signal may have `within_ms` or `until` as its timeout. Waits \
-         may share a signal only if the first can end without it, and the second comes after it. \
-         A delivery may have `delay_ms` or `until`, and a step may have `reply_within_ms`."
+        "A wait has a `resource` only for its `undo`. It has one of `delay_ms`, `until`, `signal` \
+         and `signals`, or only `require`. A wait for a signal may have `within_ms` or `until` as \
+         its timeout. Waits may share a signal only if the first can end without it, and the \
+         second comes after it. A delivery may have `delay_ms` or `until`, and a step may have \
+         `reply_within_ms`."
         "Use the fields that the message names.";
     BAD_TIME "bad_time" 422 "A time or duration is invalid"
         "`until` is not an RFC 3339 time with a zone, is in the past, or is more than 366 days \

@@ -1,17 +1,17 @@
-//! Gives a signal that its run will not use a transaction of its own, which undoes it or shows it to
-//! an operator.
+//! Gives a signal that its run will not use a transaction of its own, which undoes it or shows it
+//! to an operator.
 //!
 //! A late or second signal is in no record of its run, so its sender is answered only when that
 //! transaction is durable. A recorded one is handed over by its run, after the decision.
 
-use handfast_core::transaction::{Answer, Index, Known, Late, Receipt};
+use handfast_core::transaction::{Answer, Index, Known, Receipt};
 use handfast_node_base::{
     platform::scope::Scope,
     problem::{Problem, codes},
 };
 use handfast_wire::{self as wire, AcknowledgementStatus};
 
-use super::{ForwardedCommand, ScopedApi};
+use super::{ForwardedCommand, ScopedApi, is_same_json};
 use crate::model::{
     Rejected,
     checks::Trace,
@@ -38,22 +38,27 @@ impl ScopedApi<'_> {
             let signal = SignalForRun::new(run, recorded.name, recorded.data)
                 .unwrap_or_else(|_| SignalForRun::without_id(run, recorded.name, recorded.data));
             let is_left = !recorded.is_taken && !signal.is_dropped() || is_of_unused;
-            if let Some(unused) = signal.unused(cause).filter(|_| signal.has_undo() || is_left) {
+            let unused = match recorded.is_declared {
+                true => signal.unused("an operator had resolved its wait, and the run has aborted"),
+                false if signal.has_undo() || is_left => signal.unused_unless_declared(cause),
+                false => None,
+            };
+            if let Some(unused) = unused {
                 self.begin_unused(unused).await?;
             }
         }
         Ok(())
     }
 
-    /// The receipt for a signal that is undone already. No later try may take it.
-    pub(super) async fn receipt_if_undone(
+    /// The receipt for a signal that has its own transaction already. No later try may take it.
+    pub(super) async fn receipt_if_handed_over(
         self,
         gid: &str,
         signal: &SignalForRun<'_>,
     ) -> Result<Option<wire::Acknowledgement>, Problem> {
-        let Some(unused) = signal.unused("").filter(|_| signal.has_undo()) else { return Ok(None) };
-        let is_undone = self.api.stored_run(&unused.gid).await?.is_some();
-        Ok(is_undone.then(|| receipt(gid, &unused, AcknowledgementStatus::Repeated)))
+        let Some(unused) = signal.unused("") else { return Ok(None) };
+        let is_there = self.api.stored_run(&unused.gid).await?.is_some();
+        Ok(is_there.then(|| receipt(gid, &unused, AcknowledgementStatus::Repeated)))
     }
 
     /// The receipt for a signal that the machine has not recorded; `None` if its answer stands.
@@ -75,13 +80,26 @@ impl ScopedApi<'_> {
             Answer::Receipt { status: Receipt::Repeated { .. }, .. } if !signal.is_dropped() => {
                 (signal.unused(SECOND), AcknowledgementStatus::Repeated)
             }
-            Answer::TooLate(why) if signal.has_undo() && !self.awaits_try(gid, known).await? => {
-                let mut unused = signal.unused(&why.to_string());
-                // An operator who has ended the wait may have done so for this very payment.
-                if let Some(unused) = unused.as_mut().filter(|_| is_declared(known, name, *why)) {
-                    unused.undo = None;
-                }
-                (unused, AcknowledgementStatus::Ignored)
+            Answer::TooLate(_) if signal.is_dropped() || self.awaits_try(gid, known).await? => {
+                return Ok(None);
+            }
+            Answer::TooLate(why) if signal.has_undo() => {
+                (signal.unused_unless_declared(&why.to_string()), AcknowledgementStatus::Ignored)
+            }
+            // An operator is told to refund it, so its sender must not be.
+            Answer::TooLate(_) => {
+                let is_same = |data: &str| is_same_json(data, signal.data());
+                let mut recorded =
+                    known.rules_of_signal(name).flat_map(|(at, _)| known.recorded_signals(at));
+                return match recorded.any(|it| it.name == name && !it.is_taken && is_same(it.data))
+                    && known.decision.is_some()
+                {
+                    true => {
+                        let status = AcknowledgementStatus::Repeated;
+                        Ok(signal.unused("").map(|unused| receipt(gid, &unused, status)))
+                    }
+                    false => self.receipt_if_handed_over(gid, &signal).await,
+                };
             }
             _ => return Ok(None),
         };
@@ -133,11 +151,6 @@ impl ScopedApi<'_> {
             }
         }
     }
-}
-
-fn is_declared(known: &Known, name: &str, why: Late) -> bool {
-    let lacks_signal = |at| known.signal_data(at).is_none();
-    why == Late::Over && known.rules_of_signal(name).all(|(at, _)| lacks_signal(at))
 }
 
 fn is_lasting(refusal: &Problem) -> bool {

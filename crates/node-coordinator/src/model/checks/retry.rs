@@ -51,6 +51,8 @@ pub(super) fn patience(
         }
     };
     let wire::Branch { retry, undo_retry, .. } = branch;
+    // That of a wait is for the delivery in an unused signal's own transaction.
+    let undo_retry = undo_retry.filter(|_| !branch.wait);
     let is_called = branch.sql.is_none() && branch.keys.is_none();
     match kind(branch) {
         BranchKind::Prepare if !is_called => Ok((Patience::STEP, DATABASE)),

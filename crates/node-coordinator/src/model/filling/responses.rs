@@ -157,6 +157,11 @@ impl Filling {
         Some(Call { path: escape(&path), ..poll.clone() })
     }
 
+    /// Whether its delivery is the `undo` of a wait, whose response is judged as an undo's.
+    pub(crate) fn undoes_signal(&self) -> bool {
+        self.plan.terms.unused_signal.is_some()
+    }
+
     pub fn input(&self) -> &str {
         &self.plan.terms.input
     }

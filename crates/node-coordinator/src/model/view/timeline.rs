@@ -14,6 +14,7 @@ use handfast_core::transaction::{
     Branch, Case, CaseBranch, Decision, Index, NotDone, PauseChange, Reason, Record, Tried, Voted,
 };
 use handfast_log::Entry;
+use handfast_node_base::platform::retry_gids::without_try;
 use handfast_node_base::platform::stored_texts::{
     IN_PROGRESS,
     timeline_kind::{DECIDED_TO_ABORT, PAUSED},
@@ -209,7 +210,7 @@ fn line_of_record(view: &wire::TransactionView, record: Record) -> Line {
             Line::of(what, name(branch), bounded(output.0)).after(call, tried)
         }
         Record::Applied { branch, .. } if view.branches[usize::from(branch)].wait => {
-            let find = format!("see `handfast tx ls --label for={}`", view.gid);
+            let find = format!("see `handfast tx ls --label for={}`", without_try(&view.gid));
             Line::of("signal unused", name(branch), find)
         }
         Record::Applied { branch, tried } => {

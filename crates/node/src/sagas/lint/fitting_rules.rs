@@ -83,7 +83,9 @@ pub(super) fn of(definition: &Definition) -> Result<Rules, Vec<SagaFinding>> {
     let mut errors = Vec::from_iter(check_without_branches(&rules, &expanded).err().map(finding));
     // For each resource: its first branch, and the kinds that take all of its branches so far.
     let mut resources = BTreeMap::new();
-    for branch in expanded.branches.iter().filter(|branch| !branch.wait) {
+    let undos =
+        Vec::from_iter(expanded.branches.iter().filter_map(handfast_saga::signals::undo_of));
+    for branch in expanded.branches.iter().filter(|branch| !branch.wait).chain(&undos) {
         if let Err(problem) = check_at(&rules, branch, ResourceKind::of(branch)) {
             errors.push(finding(problem));
             continue;

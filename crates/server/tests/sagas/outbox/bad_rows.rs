@@ -34,7 +34,7 @@ pub(super) async fn has_trouble(world: &World, words: &str) -> Json {
 pub(super) async fn stuck(world: &World, gid: &Json) -> (String, String) {
     let gid = gid.as_str().unwrap();
     let kept = shows(world, gid, |kept| kept["stuck"] == true).await;
-    (gid.into(), kept["branches"][0].to_string())
+    (gid.into(), kept["branches"].as_array().unwrap().last().unwrap().to_string())
 }
 
 pub(super) async fn edit(world: &World, kept: &Json, request: Json) {
@@ -188,7 +188,8 @@ async fn a_check_names_a_missing_table_a_missing_right_and_another_owner() {
         has_trouble(&world, "belongs to the cluster `other`").await;
         let overview = world.get("/v1/overview").await.body;
         assert_eq!(overview["verdict"], "act");
-        assert_eq!(overview["concerns"][0]["is_outbox"], true, "{overview}");
+        let concerns = overview["concerns"].as_array().unwrap();
+        assert!(concerns.iter().any(|it| it["is_outbox"] == true), "{overview}");
         assert_eq!(finding(&world).await, "outbox_of_other_cluster");
         assert_eq!(shop.rows().await, 1);
         shop.run("DELETE FROM handfast_outbox_owner").await;

@@ -102,7 +102,7 @@ async fn times_in_the_input_count_from_the_rows_and_a_late_payment_is_undone() {
     ends(&world, "late", "aborted").await;
     let refund = shows_rows(&world, "label=signal%3Dpayment", 1).await.remove(0);
     ends(&world, refund.as_str().unwrap(), "committed").await;
-    assert!(service.calls().contains(&"POST /refund/2".into()), "{:?}", service.calls());
+    assert!(service.calls().contains(&"do POST /refund/2".into()), "{:?}", service.calls());
 
     shop.insert(&[json!({ "cancel": "paid", "reason": "changed my mind" })]).await;
     shows(&world, "paid", |run| {
@@ -197,7 +197,7 @@ async fn an_order_that_the_table_has_cancelled_calls_nothing() {
         assert_eq!(holders(&service), ["bob"]);
         assert_eq!(listed(&world, "label=result%3Dtoo_late").await, [""; 0]);
         let unused = shows_rows(&world, "state=stuck", 1).await.remove(0);
-        assert!(stuck(&world, &unused).await.1.contains("`ann` has not used the signal"));
+        assert!(stuck(&world, &unused).await.1.contains("its run has not used the signal"));
     };
     join_all([(SERVERS[0], 1), (SERVERS[0], 600), (SERVERS[1], 600)].map(on_server)).await;
 }

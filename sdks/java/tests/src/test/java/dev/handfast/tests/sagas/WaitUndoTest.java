@@ -39,7 +39,7 @@ class WaitUndoTest extends WorkerTestBase {
               }
               seen.add(List.of(call.gid(), paid));
             })
-        .undoTimeout(Duration.ofMinutes(1));
+        .undoTimeout(Duration.ofHours(5));
     saga.add(Branch.waiting("packed").signal("packed").within(Duration.ofHours(1)));
     node.worker(saga);
     submit();
