@@ -111,8 +111,10 @@ async fn a_user_logs_in_with_a_certificate_or_with_ed25519() {
     if bed.is_mariadb().await {
         bed.sql("INSTALL SONAME 'auth_ed25519'").await;
         bed.sql(&format!("{user} VIA ed25519 USING PASSWORD('hush') REQUIRE NONE")).await;
-        assert!(logs_in(Off, None, "hush").await);
-        assert!(logs_in(Verify, Some("generated"), "hush").await);
+        // Without the feature the driver panics, and the login is refused.
+        let is_built_in = cfg!(feature = "mariadb-logins");
+        assert_eq!(logs_in(Off, None, "hush").await, is_built_in);
+        assert_eq!(logs_in(Verify, Some("generated"), "hush").await, is_built_in);
         assert!(!logs_in(Off, None, "wrong").await);
     }
 }
