@@ -168,7 +168,7 @@ it("a refused run is restarted alone, after a caution", async ({ page, stage, op
   await finishAll(stage);
 });
 
-it("a failing refund is called a refund", { role: "read" }, async ({ page, stage, open }) => {
+it("a failing refund is called a refund", { role: "write" }, async ({ page, stage, open }) => {
   const exception = { type: "ValueError", message: MARKUP, stack: "" };
   let refunds = 0;
   const resultOf = ({ step, verb }) => {

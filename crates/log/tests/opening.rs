@@ -164,9 +164,9 @@ fn a_log_of_a_newer_program_is_refused_and_left_alone() {
     database.close().unwrap();
     let before = scratch.content();
     for error in [scratch.open().unwrap_err(), Reader::open(&scratch.dir).unwrap_err()] {
-        assert!(matches!(error, LogError::Newer { found: 99, known: 14, .. }), "{error}");
+        assert!(matches!(error, LogError::Newer { found: 99, known: 15, .. }), "{error}");
         let text = error.to_string();
-        assert!(text.contains("version 99") && text.contains("up to 14"), "{text}");
+        assert!(text.contains("version 99") && text.contains("up to 15"), "{text}");
     }
     assert!(scratch.content() == before);
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"handfast"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
@@ -21,6 +22,8 @@ func nodeWithQueuedRun(t *testing.T, queued wire.QueuedRun) *Node {
 			var request wire.AdvanceClock
 			_ = json.NewDecoder(r.Body).Decode(&request)
 			return 200, wire.ClockTime{Now: now.Add(request.By)}
+		case name == "transactions":
+			return 200, map[string]any{"transactions": []any{}}
 		case now.Load() >= 1000:
 			return 200, wire.Transaction{State: "committed"}
 		case name == "run":
@@ -40,7 +43,11 @@ func nodeWithQueuedRun(t *testing.T, queued wire.QueuedRun) *Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Node{transport: toServer}
+	client, err := handfast.New(handfast.Config{URL: server.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &Node{Client: client, transport: toServer}
 }
 
 func TestAQueuedRunSettlesAndIsFastForwarded(t *testing.T) {

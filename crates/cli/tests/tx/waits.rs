@@ -66,7 +66,6 @@ fn a_signal_counts_once_and_a_delayed_delivery_is_not_in_doubt() {
     let signal = ["tx", "signal", "p-1", "payment", "--data", r#"{"sum":12345678901234567890.10}"#];
     says(&node, &signal, 0, &["branch paid: the signal has taken effect"]);
     says(&node, &signal, 0, &["counts once"]);
-    says(&node, &signal[..4], 1, &["does not use the signal", "p-1:unused-"]);
 
     let again = ["saga", "run", "purchase", "--gid", "p-1", "--input", r#"{"price":5}"#, "--wait"];
     says(&node, &again, 0, &["12345678901234567890.10"]);
@@ -81,6 +80,7 @@ fn a_signal_counts_once_and_a_delayed_delivery_is_not_in_doubt() {
     says(&node, &["tx", "reschedule", "p-1", "paid", "--by", "2d"], 1, &["has no time"]);
     says(&node, &["tx", "cancel", "p-1", "survey"], 0, &["the cancellation has taken effect"]);
     says(&node, &["tx", "show", "p-1"], 0, &["p-1  committed", "cancelled"]);
+    says(&node, &signal[..4], 1, &["does not use the signal", "p-1:unused-"]);
 }
 
 #[test]

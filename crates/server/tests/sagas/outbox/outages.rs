@@ -106,7 +106,8 @@ async fn times_in_the_input_count_from_the_rows_and_a_late_payment_is_undone() {
 
     shop.insert(&[json!({ "cancel": "paid", "reason": "changed my mind" })]).await;
     shows(&world, "paid", |run| {
-        run["timeline"].as_array().unwrap().iter().any(|it| it["what"] == "cancellation too late")
+        let mut lines = run["timeline"].as_array().into_iter().flatten();
+        lines.any(|it| it["what"] == "cancellation too late")
     })
     .await;
     assert!(listed(&world, "state=stuck").await.is_empty());
@@ -197,7 +198,7 @@ async fn an_order_that_the_table_has_cancelled_calls_nothing() {
         assert_eq!(holders(&service), ["bob"]);
         assert_eq!(listed(&world, "label=result%3Dtoo_late").await, [""; 0]);
         let unused = shows_rows(&world, "state=stuck", 1).await.remove(0);
-        assert!(stuck(&world, &unused).await.1.contains("its run has not used the signal"));
+        assert!(stuck(&world, &unused).await.1.contains("has not used the signal `payment`"));
     };
     join_all([(SERVERS[0], 1), (SERVERS[0], 600), (SERVERS[1], 600)].map(on_server)).await;
 }
