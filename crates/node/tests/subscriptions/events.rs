@@ -62,7 +62,7 @@ async fn a_run_that_aborts_for_a_passing_reason_runs_again_and_gets_the_signal()
     world.append("c", "Placed", json!({ "o": 1, "n": "one" })).await;
     world.append("c", "Paid", json!({ "o": 1 })).await;
     world.append("d", "Paid", json!({ "o": 1, "again": true })).await;
-    let stuck = async || world.node.transactions().list(from(&json!({ "state": "stuck" }))).await;
+    let stuck = async || world.node.transactions().list(from(json!({ "state": "stuck" }))).await;
     let unused = until(async || stuck().await.unwrap().transactions.pop()).await;
     assert!(unused.gid.starts_with("o-1:unused-"), "{unused:?}");
     world.settled("pay", 0).await;
