@@ -83,6 +83,26 @@ pub struct BulkExtend {
     pub dry_run: Option<bool>,
 }
 
+/// Erases the data of finished transactions. It has either `gid` or `filter`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Erase {
+    /// The transaction to erase.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub gid: Option<String>,
+    /// The transactions to erase, such as those with a customer's label.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub filter: Option<TransactionFilter>,
+    /// Why; kept with the transactions, so it should name no person.
+    #[serde(default)]
+    pub reason: String,
+    /// Only return what would happen, like `?dry_run=true`.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub dry_run: Option<bool>,
+}
+
 /// The result of a bulk command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]

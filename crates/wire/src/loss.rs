@@ -29,6 +29,9 @@ pub struct Loss {
     pub parts: Vec<LostPart>,
     /// The transactions that were unfinished at the loss, and wait for an operator: at most 1000.
     pub held: Vec<String>,
+    /// The rows that the node took from outbox tables in the lost period, and that wait for an
+    /// operator: at most 1000.
+    pub rows: Vec<LostRow>,
     /// What resources show of transactions that the node's log lacks: at most 1000 branches of each
     /// kind for each resource, the prepared ones first. Those of `held` are among the prepared.
     pub branches: Vec<LostBranch>,
@@ -44,6 +47,20 @@ pub struct LostPart {
     pub part: String,
     /// What follows from that, and what to do.
     pub meaning: String,
+}
+
+/// A row of an outbox table whose effect the node's log lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[non_exhaustive]
+pub struct LostRow {
+    /// The resource whose table had it.
+    pub resource: String,
+    /// The gid that the row names; absent if the row is invalid.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gid: Option<String>,
+    /// The gid of the transaction that keeps its request.
+    pub kept_as: String,
 }
 
 /// A branch of a transaction that the node's log lacks.

@@ -185,4 +185,8 @@ pub struct OutboxStatus {
     /// Why rows stay in the table; absent while the node takes all of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
+    /// Why the node keeps no copies of the rows that it takes, so that a restore of the node would
+    /// lose them; absent if it keeps them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub without_copies: Option<String>,
 }

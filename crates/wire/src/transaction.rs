@@ -105,6 +105,9 @@ pub struct TransactionView {
     /// The gid of the transaction whose step has started this run. Only a `GET` returns it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
+    /// Whether its data were erased. It then has no input, labels, branches or earlier history.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub erased: bool,
 }
 
 impl TransactionView {
@@ -139,6 +142,7 @@ impl TransactionView {
             later_try: None,
             queued: None,
             parent: None,
+            erased: false,
         }
     }
 }

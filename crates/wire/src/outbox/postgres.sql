@@ -8,3 +8,9 @@ CREATE TABLE IF NOT EXISTS handfast_outbox_owner (
     only_row integer PRIMARY KEY CHECK (only_row = 1),
     cluster text NOT NULL
 );
+CREATE TABLE IF NOT EXISTS handfast_outbox_taken (
+    taken_ms bigint PRIMARY KEY,
+    loss_ms bigint NOT NULL,
+    gids text NOT NULL,
+    requests bytea NOT NULL
+);

@@ -114,7 +114,7 @@ convert!(Transaction <=> TransactionView {
     gid, outcome, state, saga, decide, stuck, waiting, past_no_return, reason, decided_at_ms,
     deadline_at_ms, asking, locks, input, trace_id, joinable, join, sessions, branches, results,
     timeline
-} and { labels, step_failures, restart_of, restarted_as, later_try, queued, parent });
+} and { labels, step_failures, restart_of, restarted_as, later_try, queued, parent, erased });
 
 /// The first form of [`ResolveRequest`], which explains the fields and has more.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
