@@ -400,25 +400,36 @@ test("the client's secret goes by Basic, unless the issuer or the operator says 
   }
 });
 
-test("a role from UserInfo holds at every node of a cluster", { skip }, async () => {
-  const [issuer, store] = [await Issuer.start(), newDatabase()];
-  const secretFile = file("the client's secret");
-  const client = section("", issuer, `client_secret_file = "${secretFile}"`);
-  const toml = (name) => `node_name = "${name}"\nstore.durability = "single"\n${client}`;
-  const owner = await startNode(toml("a"), { store });
-  const standby = await startNode(toml("b"), { store });
-  const { cookie } = await signIn(standby, issuer, { info: [200, { ...SRE, sub: "u-1" }] });
-  for (const node of [owner, standby]) {
-    check(await byCookie(node, cookie), "operate");
-    const list = () => byCookie(node, cookie, "/v1/transactions");
-    await until("it lists", async () => (await list()).status === 200);
-  }
-  // The store's secret alone opens no session.
-  file("another secret", secretFile);
-  check(await byCookie(owner, cookie), /^401 the login has ended/);
-  file("the client's secret", secretFile);
-  check(await byCookie(owner, cookie), "operate");
-  // Another key under the same id withdraws the old one.
-  issuer.keySet = new Issuer().keySet;
-  check(await byCookie(await startNode(toml("c"), { store }), cookie), /^401 the JWT/);
-});
+test(
+  "a role from UserInfo holds at every node of a cluster, until its logout",
+  { skip },
+  async () => {
+    const [issuer, store] = [await Issuer.start(), newDatabase()];
+    const secretFile = file("the client's secret");
+    const client = section("", issuer, `client_secret_file = "${secretFile}"`);
+    const toml = (name) => `node_name = "${name}"\nstore.durability = "single"\n${client}`;
+    const owner = await startNode(toml("a"), { store });
+    const standby = await startNode(toml("b"), { store });
+    const { cookie } = await signIn(standby, issuer, { info: [200, { ...SRE, sub: "u-1" }] });
+    for (const node of [owner, standby]) {
+      check(await byCookie(node, cookie), "operate");
+      const list = () => byCookie(node, cookie, "/v1/transactions");
+      await until("it lists", async () => (await list()).status === 200);
+    }
+    // The store's secret alone opens no session.
+    file("another secret", secretFile);
+    check(await byCookie(owner, cookie), /^401 the login has ended/);
+    file("the client's secret", secretFile);
+    check(await byCookie(owner, cookie), "operate");
+    const other = await signIn(owner, issuer, { info: [200, { ...SRE, sub: "u-1" }] });
+    const logout = { method: "DELETE", headers: { cookie: other.cookie } };
+    assert.equal((await fetch(`${standby.url}/v1/login`, logout)).status, 204);
+    for (const node of [owner, standby]) {
+      assert.equal((await byCookie(node, other.cookie)).code, "logged_out");
+      check(await byCookie(node, cookie), "operate");
+    }
+    // Another key under the same id withdraws the old one.
+    issuer.keySet = new Issuer().keySet;
+    check(await byCookie(await startNode(toml("c"), { store }), cookie), /^401 the JWT/);
+  },
+);

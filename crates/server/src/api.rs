@@ -112,13 +112,16 @@ const ALL: &[Feature] = &features![
 /// configured, or as the process's limit of open files allows.
 pub fn router(node: &Node, config: &Config) -> App {
     let room = Room::of(config);
-    guarded(node, door(config, Auth::of(config), room), routes(), room)
+    let auth = Auth::of(config);
+    login::keep_ended_logins(&auth, node);
+    guarded(node, door(config, auth, room), routes(), room)
 }
 
 /// As [`router`], with the tokens that `reloader` has at the time of each request.
 pub(crate) fn reloading_router(node: &Node, reloader: &crate::reload::Reloader) -> App {
     let (config, routes) = (reloader.config(), routes().replace(config::routes_of(reloader)));
     let room = Room::of(&config);
+    login::keep_ended_logins(&reloader.tokens().now(), node);
     guarded(
         node,
         door(&config, Auth::of(&config), room).with_tokens(reloader.tokens()),

@@ -11,6 +11,7 @@ mod exposition;
 mod holders;
 mod leases;
 mod life;
+mod logins;
 mod peer;
 mod relay;
 mod repeat;
@@ -194,6 +195,7 @@ async fn serve_with(
     tokio::select! {
         ended = run(listener, &state, &life, settings) => ended,
         never = signal => never,
+        never = logins::follow(&state) => match never {},
     }
 }
 

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use tower::ServiceExt as _;
 
 use crate::{
-    cluster::nodes::Store,
+    cluster::nodes::{Member, Store},
     requests::{Answer, World, nowhere},
 };
 
@@ -88,7 +88,7 @@ async fn the_files_need_no_token_and_are_compressed_and_tagged() {
 }
 
 #[tokio::test]
-async fn the_cookie_has_the_role_of_its_token_until_that_is_removed() {
+async fn the_cookie_has_the_role_of_its_token_until_that_is_removed_or_it_logs_out() {
     let world = World::new(&borrowed(&tokens(&["read", "operate"])));
     assert_eq!(ask(&world, "GET /v1/login", &[CONSOLE]).await.code(), "unauthorized");
     let wrong = log_in(&world, "nobody", &[]).await;
@@ -102,15 +102,24 @@ async fn the_cookie_has_the_role_of_its_token_until_that_is_removed() {
     assert!(!pair.contains("secret-of"));
     let cookies = format!("theirs=ü; {pair}");
     let own = [CONSOLE, ("cookie", &*cookies), ("authorization", "Basic for-the-proxy")];
+    let other = log_in(&world, "read", &[]).await;
+    // In a cluster, this waits until the node has reached its store.
+    assert_eq!(ask(&world, "GET /v1/locks", &own).await.status, 200);
+    let ended = [CONSOLE, ("cookie", cookie(&other.headers).0)];
+    for _ in 0..2 {
+        let out = ask(&world, "DELETE /v1/login", &ended).await;
+        let removed = ("handfast_login=", "Max-Age=0; HttpOnly; SameSite=Strict");
+        assert_eq!((out.status.as_u16(), cookie(&out.headers)), (204, removed));
+        assert_eq!(ask(&world, "GET /v1/locks", &ended).await.code(), "logged_out");
+    }
     let world = world.restart().await;
+    assert_eq!(ask(&world, "GET /v1/locks", &ended).await.code(), "logged_out");
     let reader = json!({ "name": "readr", "role": "read", "tokens": true });
     assert_eq!((&login.body, &ask(&world, "GET /v1/login", &own).await.body), (&reader, &reader));
     assert_eq!(ask(&world, "GET /v1/locks", &own).await.headers["cache-control"], "no-store");
     assert_eq!(ask(&world, "POST /v1/resources/bank:check", &own).await.code(), "forbidden");
     assert_eq!(ask(&world, "GET /v1/locks", &own[1..]).await.code(), "unauthorized");
 
-    let out = ask(&world, "DELETE /v1/login", &own).await;
-    assert_eq!(cookie(&out.headers), ("handfast_login=", "Max-Age=0; HttpOnly; SameSite=Strict"));
     let without = World::new(&borrowed(&tokens(&["operate"])));
     assert_eq!(ask(&without, "GET /v1/login", &own).await.code(), "unauthorized");
 }
@@ -158,16 +167,19 @@ async fn only_the_own_page_is_let_in_through_a_proxy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_holds_at_every_node_of_a_cluster_and_needs_no_store() {
+async fn a_login_needs_no_store_and_holds_at_every_node_of_a_cluster_until_its_logout() {
     let Some(store) = Store::new() else { return };
     let (down, flags) = (format!("postgres://u@{}/none", nowhere()), tokens(&["read"]));
     let storeless = [borrowed(&flags), vec![("store.url", &*down)]].concat();
     let storeless = store.start("c", &storeless).await;
     assert_eq!(storeless.send(Method::GET, "/", &[HTML], Json::Null).await.status, 200);
     let token = json!({ "token": "secret-of-read" });
-    let login = storeless.send(Method::POST, "/v1/login", &[], token).await;
+    let login = storeless.send(Method::POST, "/v1/login", &[], token.clone()).await;
     let own = [CONSOLE, ("cookie", cookie(&login.headers).0), HTML];
     assert_eq!(storeless.send(Method::GET, "/v1/login", &own, Json::Null).await.status, 200);
+    let unrecorded = storeless.send(Method::DELETE, "/v1/login", &own, Json::Null).await;
+    assert_eq!(unrecorded.said(), (503, "store_unavailable"));
+    assert_eq!(cookie(&unrecorded.headers).0, "handfast_login=");
     storeless.stop().await;
 
     let flags = borrowed(&flags);
@@ -179,7 +191,30 @@ async fn a_login_holds_at_every_node_of_a_cluster_and_needs_no_store() {
         }
         assert_eq!(node.get("/v1/locks").await.said(), (401, "unauthorized"));
     }
+    // Each node records a logout, the standby too.
+    let mut ended = Vec::new();
+    for node in &nodes {
+        let login = node.send(Method::POST, "/v1/login", &[], token.clone()).await;
+        let pair = cookie(&login.headers).0;
+        let out = node.send(Method::DELETE, "/v1/login", &[("cookie", pair)], Json::Null).await;
+        assert_eq!(out.status, 204, "{out:?}");
+        ended.push(pair.to_owned());
+    }
+    let check = async |node: &Member| {
+        assert_eq!(node.send(Method::GET, "/v1/locks", &own, Json::Null).await.status, 200);
+        for pair in &ended {
+            let copy = [CONSOLE, ("cookie", pair.as_str())];
+            let refused = node.send(Method::GET, "/v1/login", &copy, Json::Null).await;
+            assert_eq!(refused.said(), (401, "logged_out"));
+        }
+    };
+    for node in &nodes {
+        check(node).await;
+    }
+    let successor = store.start("d", &flags).await;
     for node in nodes {
         node.stop().await;
     }
+    check(&successor).await;
+    successor.stop().await;
 }

@@ -213,6 +213,8 @@ impl Collection {
     pub const RESTORED: &str = "restored";
     /// The document with the last loss after which an operator let the node resume.
     pub const RESUMED: &str = "resumed";
+    /// The document with the console's logins that were ended. Changes are synced.
+    pub const ENDED_LOGINS: &str = "ended-logins";
 
     /// Whether it holds definitions. Only these must be durable on return. Their names end with
     /// `.json`.

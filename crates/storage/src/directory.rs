@@ -10,7 +10,7 @@
 //! | `parts/` | says which parts must be there, and how far each went (`roll.rs`) |
 //! | `subjects/` | an event store; not in `events/`, whose copies must not have the keys |
 //! | `sagas/`, `flows/`, `snapshots/` | a file for each document |
-//! | `projections.json`, `restored.json`, `resumed.json` | single documents |
+//! | `projections.json`, `restored.json`, `resumed.json`, `ended-logins.json` | single documents |
 //! | `events/retention/clock` | another one |
 //! | `restoring`, later `restored-from` | says that a restore is unfinished, or finished |
 //! | `moved.json` | says where the content went |
@@ -50,6 +50,7 @@ const RESTORED: &str = "restored.json";
 const HAS_EVENTS: &str = "has-events";
 /// The documents of [`Collection::State`], in the order of their names, each with its file.
 pub(crate) const STATE_FILES: &[(&str, &str)] = &[
+    (Collection::ENDED_LOGINS, "ended-logins.json"),
     (Collection::PROJECTIONS, "projections.json"),
     (Collection::RESTORED, RESTORED),
     (Collection::RESUMED, "resumed.json"),
@@ -270,6 +271,14 @@ impl Storage for Directory {
 /// file, and again when it has its lock: a restore or a move may have come in between.
 fn check_usable(path: &Path) -> Result<(), LogError> {
     check_finished(path).and_then(|()| check_not_moved(path))
+}
+
+/// The collection [`Collection::State`] of a directory that is not opened. It is only for reading.
+#[doc(hidden)]
+pub fn state_documents(data_dir: &Path) -> Arc<dyn Documents> {
+    let files = documents(data_dir, Collection::State);
+    files.close();
+    Arc::new(files)
 }
 
 pub(crate) fn documents(data_dir: &Path, collection: Collection) -> Files {

@@ -91,7 +91,8 @@ impl Files {
             Layout::Durable { .. } => true,
             Layout::Spread => false,
             Layout::Fixed(_) => {
-                [Collection::SESSION_LEASES, Collection::SUBSCRIPTIONS].contains(&name)
+                [Collection::ENDED_LOGINS, Collection::SESSION_LEASES, Collection::SUBSCRIPTIONS]
+                    .contains(&name)
             }
         };
         change(&path, is_durable).map_err(fault("write", &path))

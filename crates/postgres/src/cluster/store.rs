@@ -29,6 +29,7 @@ use crate::{
     trouble::Trouble,
 };
 
+mod logins;
 mod shares;
 
 pub(super) use shares::MAY_ALTER;

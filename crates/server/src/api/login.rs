@@ -1,4 +1,4 @@
-//! Logging in, for the console. Every node answers by itself, also without a store.
+//! Logging in, for the console. Every node answers by itself, and only a logout needs the storage.
 
 use std::sync::Arc;
 
@@ -9,6 +9,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use handfast_client::wire;
+use handfast_node::Node;
+use handfast_storage::Collection;
 
 use crate::http::{
     Problem,
@@ -34,6 +36,11 @@ pub(crate) fn routes<S: Clone + Send + Sync + 'static>() -> Routes<S> {
 /// The route that replaces one of [`routes`] at a node for development.
 pub(super) fn routes_in_development<S: Clone + Send + Sync + 'static>() -> Routes<S> {
     Routes::default().scoped(Method::GET, PATH, Role::Read, identity_in_development)
+}
+
+/// Lets `auth` record logouts at a node that has its storage for itself.
+pub(super) fn keep_ended_logins(auth: &Auth, node: &Node) {
+    auth.ended_logins().keep_in(node.storage().documents(Collection::State));
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -114,12 +121,14 @@ pub(super) fn signed_on(
     Ok((cookie, answer(auth, rights)).into_response())
 }
 
-/// Logs a browser out: tells it to forget its cookie.
+/// Logs a browser out: ends the login of its cookie at all nodes.
+///
+/// The response removes the cookie, even if the logout could not be recorded.
 #[cfg_attr(feature = "openapi", utoipa::path(
     delete, path = "/v1/login", tag = "node",
     responses(
-        (status = 204, description = "The cookie is removed."),
-        (status = "default", description = "Refused: nothing happened.",
+        (status = 204, description = "The login has ended, or there was no valid cookie."),
+        (status = "default", description = "A copy of the cookie may still work.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -129,8 +138,9 @@ async fn log_out(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     auth.check_origin(&headers)?;
+    let ended = auth.log_out(&headers).await.map(|()| StatusCode::NO_CONTENT);
     let cookie = [(header::SET_COOKIE, cookie::clear(&auth, &headers))];
-    Ok((StatusCode::NO_CONTENT, cookie).into_response())
+    Ok((cookie, ended).into_response())
 }
 
 fn answer(auth: &Auth, rights: Rights) -> Response {

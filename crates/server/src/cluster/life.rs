@@ -107,7 +107,9 @@ impl Life {
                 store.join(me).map(|()| (store, secret))
             });
             if let Some((store, secret)) = self.noted(joined.await)? {
-                self.state.reloader.tokens().now().share_sessions(secret);
+                let auth = self.state.reloader.tokens().now();
+                auth.share_sessions(secret);
+                auth.ended_logins().keep_in(store.clone());
                 tracing::info!(cluster = %store.cluster(), store = store.location(), "connected");
                 return Ok(self.state.store.get_or_init(|| store).clone());
             }

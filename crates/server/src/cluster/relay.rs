@@ -219,6 +219,10 @@ impl<'a> Relay<'a> {
     ) -> Result<Response, Refusal> {
         let (cause, why) = match target {
             ForwardTarget::Here(part, router) => {
+                // The door may have admitted it before this node had reached its store.
+                if let Err(ended) = self.head.auth.check_login(&self.head.rights).await {
+                    return Ok(ended.into_response());
+                }
                 return judged(self.serve(&part, router, target_block).await).await;
             }
             ForwardTarget::Opening => (Cause::Starting, "this node is taking over"),

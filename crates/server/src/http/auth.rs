@@ -4,8 +4,10 @@
 mod claims;
 mod code_flow;
 pub(crate) mod cookie;
+mod ended_logins;
 mod issuer;
 pub(crate) mod jwt;
+mod logout;
 mod session;
 mod signatures;
 
@@ -20,8 +22,10 @@ use handfast_node::config::{Oidc, Speaks, Token};
 pub use handfast_node::config::{Role, Scope};
 use sha2::{Digest, Sha256};
 
+pub(crate) use self::ended_logins::ListStorage;
 use self::{
     code_flow::SignedIn,
+    ended_logins::EndedLogins,
     issuer::Issuer,
     jwt::Audience,
     session::{Session, SessionSecret},
@@ -57,6 +61,8 @@ pub(crate) struct Rights {
     pub expires: Option<u64>,
     /// What was verified of a caller who has signed on.
     session: Option<Arc<Session>>,
+    /// The id under which a logout lists their cookie or JWT. A configured token has none.
+    login_id: Option<u64>,
 }
 
 /// Why a request is refused.
@@ -105,6 +111,7 @@ pub struct Auth {
     without_payloads: BTreeSet<String>,
     issuers: Vec<Arc<Issuer>>,
     session_secret: SessionSecret,
+    ended_logins: EndedLogins,
     /// Their errors may repeat a transaction's input.
     databases: BTreeSet<String>,
     /// The resources of workers, whose exceptions may quote whatever their functions have read.
@@ -127,6 +134,7 @@ impl Auth {
             without_payloads: BTreeSet::new(),
             issuers: Vec::new(),
             session_secret: SessionSecret::default(),
+            ended_logins: EndedLogins::default(),
             databases: BTreeSet::new(),
             workers: BTreeSet::new(),
             local_only,
@@ -155,6 +163,7 @@ impl Auth {
             without_payloads: config.without_payloads.clone(),
             issuers: issuers.map(|settings| Arc::new(Issuer::new(settings.clone()))).collect(),
             session_secret: SessionSecret::default(),
+            ended_logins: EndedLogins::default(),
             databases: databases.map(|resource| resource.name.clone()).collect(),
             workers: workers.chain([handfast_node::config::WORKERS]).map(Into::into).collect(),
             local_only: !config.needs_tokens() && !config.allow_remote_without_auth,
@@ -162,9 +171,10 @@ impl Auth {
         }
     }
 
-    /// Keeps from the settings before a reload: the sessions, and each issuer's keys and proxy.
+    /// Keeps from the settings before a reload: the logins, and each issuer's keys and proxy.
     pub(crate) fn succeed(&mut self, earlier: &Self) {
         self.session_secret = earlier.session_secret.clone();
+        self.ended_logins = earlier.ended_logins.clone();
         for issuer in &mut self.issuers {
             if let Some(earlier) = earlier.issuer(&issuer.settings.issuer) {
                 *issuer = Arc::new(earlier.reloaded(issuer.settings.clone()));
@@ -228,17 +238,11 @@ impl Auth {
         Ok(rights.caller)
     }
 
-    /// The rights of whoever has sent these headers. The console may show its cookie. The cookie's
-    /// token is put into `Authorization`, so that a standby forwards the request like any other.
+    /// The rights of whoever has sent these headers. The console may show its cookie.
     pub(crate) async fn identify(&self, headers: &mut HeaderMap) -> Result<Rights, Problem> {
-        // Another scheme is meant for a proxy.
-        if headers.contains_key(CONSOLE)
-            && only(headers, header::AUTHORIZATION)?.and_then(bearer).is_none()
-            && let Some(secret) = cookie::secret(headers, &self.tokens)
-            && let Ok(mut value) = HeaderValue::from_bytes(&[b"Bearer ", &*secret].concat())
-        {
-            value.set_sensitive(true);
-            headers.insert(header::AUTHORIZATION, value);
+        if headers.contains_key(CONSOLE) {
+            // In a box, because every request's future would have its size.
+            return Box::pin(self.identify_console(headers)).await;
         }
         self.verify(self.secret(headers)?).await
     }
@@ -263,6 +267,8 @@ impl Auth {
         } else {
             return Err(Denied::Unauthorized.into());
         };
+        // A copy of a cookie is also a bearer token.
+        self.check_login(&rights).await?;
         Ok(self.with_distinct_name(rights))
     }
 
@@ -331,6 +337,7 @@ impl Auth {
             sees_payloads: !self.without_payloads.contains(name),
             expires: None,
             session: None,
+            login_id: None,
         };
         if !self.has_tokens() {
             return Some(of_token("anonymous", Role::Operate));

@@ -34,6 +34,9 @@ codes! {
         "Tokens are configured, and the request has none of them. Or its JWT is expired, or is \
          not for this node."
         "Send `Authorization: Bearer …` with one of the configured tokens.";
+    LOGGED_OUT "logged_out" 401 "The login has ended"
+        "The cookie or JWT belongs to a login to the console, and that login was ended by a logout."
+        "Log in again.";
     FORBIDDEN "forbidden" 403 "The token's role does not allow the request"
         "The token is valid, but its role is lower than the request needs. Or the request is for \
          data, and the token has `payloads = false`."

@@ -1,7 +1,7 @@
 //! The cookie of a browser that has logged in.
 //!
-//! It is the token and an expiry, encrypted with a key that is made from the token's digest. So no
-//! node has to remember it, and every node with that token can read it. The cookie alone does not
+//! It is the token and an expiry, encrypted with a key that is made from the token's digest. So
+//! every node with that token can read it, and only a logout is stored. The cookie alone does not
 //! tell the token. The digest alone, which is in the settings, does not make a cookie, as it would
 //! if the cookie were only signed.
 //!
@@ -19,7 +19,7 @@ use ring::{
 };
 use sha2::{Digest as _, Sha256};
 
-use super::{Auth, jwt::is_jwt, session};
+use super::{Auth, ended_logins::short_digest, jwt::is_jwt, session};
 
 /// How long a login lasts.
 pub(super) const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
@@ -30,6 +30,14 @@ pub(super) const JWT_BYTES_MAX: usize = 3900;
 const NAME: &str = "handfast_";
 /// How many cookies of one request are tried.
 const TRIED_MAX: usize = 8;
+
+/// What a request's cookie holds.
+pub(super) struct Cookie {
+    /// The text of a token, a JWT or an encrypted session. It is not verified yet.
+    pub secret: Vec<u8>,
+    /// Only for a token. A JWT or a session has the id of its login in itself.
+    pub login_id: Option<u64>,
+}
 
 /// The `Set-Cookie` that logs in with `secret`, which is the text of `token`.
 pub(crate) fn set(auth: &Auth, request: &HeaderMap, token: &Token, secret: &[u8]) -> HeaderValue {
@@ -65,8 +73,8 @@ fn header_for(auth: &Auth, request: &HeaderMap, value: &str, lifetime: Duration)
     HeaderValue::try_from(text).expect("it is ASCII")
 }
 
-/// The text of the token with which the sender has logged in. The caller must still check it.
-pub(super) fn secret(request: &HeaderMap, tokens: &[Token]) -> Option<Vec<u8>> {
+/// The cookie with which the sender has logged in.
+pub(super) fn find(request: &HeaderMap, tokens: &[Token]) -> Option<Cookie> {
     // A proxy may keep the browser from naming its page. Then any login will do.
     let own = page(request).map(|page| name(Some(&page)));
     let is_own = |name: &str| own.as_ref().map_or(name.starts_with(NAME), |own| own == name);
@@ -76,9 +84,13 @@ pub(super) fn secret(request: &HeaderMap, tokens: &[Token]) -> Option<Vec<u8>> {
     let pairs = pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
     let mut values = pairs.filter(|(name, _)| is_own(name)).take(TRIED_MAX);
     let is_signed_on = |value: &[u8]| is_jwt(value) || session::is_sealed(value);
-    values.find_map(|(_, value)| match is_signed_on(value.as_bytes()) {
-        true => Some(value.into()),
-        false => tokens.iter().find_map(|token| open(token, value, now())),
+    values.find_map(|(_, value)| {
+        if is_signed_on(value.as_bytes()) {
+            return Some(Cookie { secret: value.into(), login_id: None });
+        }
+        let secret = tokens.iter().find_map(|token| open(token, value, now()))?;
+        let login_id = short_digest(&URL_SAFE_NO_PAD.decode(value).ok()?);
+        Some(Cookie { secret, login_id: Some(login_id) })
     })
 }
 

@@ -8,7 +8,7 @@ use jsonwebtoken::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{issuer::Issuer, signatures};
+use super::{ended_logins::short_digest, issuer::Issuer, signatures};
 use crate::http::{Problem, codes};
 
 /// By how many seconds the clocks of issuer and node may differ.
@@ -25,6 +25,8 @@ pub(super) struct VerifiedJwt<'i> {
     pub key_id: Option<String>,
     pub key_digest: u64,
     pub claims: Value,
+    /// The digest of its signed part. Anybody can make a second ECDSA signature from a first one.
+    pub login_id: u64,
 }
 
 /// Whether a JWT must be for one of the issuer's configured audiences.
@@ -76,7 +78,9 @@ pub(super) async fn verify<'i>(
     if !claims["events"][LOGOUT_EVENT].is_null() {
         return Err(refused("is a logout token, and gives no access"));
     }
-    Ok(VerifiedJwt { issuer, key_id: header.kid, key_digest, claims })
+    let signature_at = jwt.iter().rposition(|byte| *byte == b'.').unwrap_or(jwt.len());
+    let login_id = short_digest(&jwt[..signature_at]);
+    Ok(VerifiedJwt { issuer, key_id: header.kid, key_digest, claims, login_id })
 }
 
 /// The claims, and the digest of the key that has signed them.

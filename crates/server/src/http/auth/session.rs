@@ -18,6 +18,7 @@ use super::{
     Caller, Rights,
     claims::{self, NoRole},
     cookie,
+    ended_logins::{Entry, short_digest},
     issuer::Issuer,
     jwt::{self, LEEWAY_S, VerifiedJwt},
 };
@@ -40,6 +41,12 @@ pub(crate) struct Session {
     role_value: String,
     /// In seconds since 1970.
     expires: u64,
+    /// That of its JWT. A node of 0.6.0 leaves it out.
+    #[serde(default)]
+    login_id: u64,
+    /// Of the claim `sub`, which a user cannot change.
+    #[serde(default)]
+    subject_digest: u64,
 }
 
 /// The secret with which sessions are encrypted. Clones share it. It is random until a store
@@ -66,15 +73,25 @@ impl Session {
         };
         let named = if claims::has_name(settings, &jwt.claims) { &jwt.claims } else { claims };
         let is_named_for_scope = !grant.scope.is_all();
+        let caller = claims::caller_name(settings, named, is_named_for_scope)?;
+        let subject_digest = short_digest(jwt.claims["sub"].as_str().unwrap_or(&caller).as_bytes());
         Ok(Ok(Self {
             issuer: settings.issuer.clone(),
             key_id: jwt.key_id.clone(),
             key_digest: jwt.key_digest,
-            caller: claims::caller_name(settings, named, is_named_for_scope)?,
+            caller,
             is_named_for_scope,
             role_value: value.into(),
             expires: jwt.claims["exp"].as_f64().unwrap_or_default() as u64,
+            login_id: jwt.login_id,
+            subject_digest,
         }))
+    }
+
+    /// What a logout stores of it.
+    pub(super) fn entry(&self) -> Entry {
+        let caller = short_digest(format!("{} {}", self.issuer, self.subject_digest).as_bytes());
+        Entry { caller, expires: self.expires.saturating_add(LEEWAY_S) }
     }
 
     /// The rights that the settings of its issuer give now.
@@ -92,6 +109,7 @@ impl Session {
             scope: grant.scope.clone(),
             sees_payloads: grant.sees_payloads,
             expires: Some(self.expires),
+            login_id: Some(self.login_id),
             session: Some(Arc::new(self)),
         })
     }
@@ -141,7 +159,11 @@ impl SessionSecret {
         let (sealed, now) = (&sealed[PREFIX.len()..], cookie::now());
         let opened = issuers.iter().find_map(|issuer| {
             let text = cookie::open_with(&self.key(issuer), sealed, now)?;
-            Some((issuer, serde_json::from_slice::<Session>(&text).ok()?))
+            let mut session = serde_json::from_slice::<Session>(&text).ok()?;
+            if session.login_id == 0 {
+                session.login_id = short_digest(&text);
+            }
+            Some((issuer, session))
         });
         let (issuer, session) = opened
             .filter(|(_, session)| now <= session.expires.saturating_add(LEEWAY_S))

@@ -44,7 +44,8 @@ impl Tokens {
     }
 
     /// Keeps from the `reader` of a GET what it may no longer see, because its token was changed or
-    /// removed since the request was `admitted`. An answer without an end stops with its JWT.
+    /// removed since the request was `admitted`. An answer without an end stops with its JWT,
+    /// and every streamed one with its login.
     pub(super) fn while_valid(
         &self,
         admitted: &Arc<Auth>,
@@ -69,6 +70,7 @@ impl Tokens {
             tokio::select! {
                 _ = timeout(left, tokens.invalid(&admitted, &reader)) => {}
                 () = tokens.until_key_is_withdrawn(&reader), if is_endless => {}
+                () = admitted.until_logged_out(&reader) => {}
             }
         };
         response.map(|body| Body::from_stream(until(body, ended)))
