@@ -7,9 +7,9 @@ import { launch } from "../test/support/browser.js";
 import { LISTED_EMAIL, testRecipes } from "./cases.js";
 import { Keycloak, PASSWORD, USERS } from "./keycloak.js";
 import { Kubernetes } from "./kubernetes.js";
-import { REALM_PATH } from "./recipes.js";
+import { REALM_PATH, startNode } from "./recipes.js";
 import { compareWithRecording, decodeJwt, mapFields } from "./recording.js";
-import { temporaryDirectory } from "./servers.js";
+import { send, temporaryDirectory } from "./servers.js";
 
 const directory = temporaryDirectory();
 const [keycloak, cluster] = await Promise.all([
@@ -82,6 +82,39 @@ test("the API server shows what is recorded", async () => {
   };
   const names = { ORIGIN: cluster.url, ELSEWHERE: cluster.otherOrigin.url };
   await compareWithRecording("kubernetes", shown, names);
+});
+
+test("a logout ends the login in both tabs, although Keycloak still knows the user", async (t) => {
+  const node = await startNode({ directory, keycloakUrl: keycloak.url, cluster }, {});
+  t.after(() => node.kill());
+  await keycloak.register(node.url, { user: "ada" });
+  await inNewTab(async (first) => {
+    assert.equal((await signIn(first, node.url, "ada")).role, "operate");
+    const context = first.context();
+    const cookies = async () =>
+      (await context.cookies(`${node.url}/v1/login`)).filter(({ name }) => /^handfast_/.test(name));
+    const [{ name, value }] = await cookies();
+    const second = await context.newPage();
+    await second.goto(`${node.url}/`);
+    await second.getByRole("button", { name: "Log out" }).waitFor();
+    const atIssuer = [];
+    context.on("request", (request) => {
+      if (request.url().startsWith(`${keycloak.url}/`)) atIssuer.push(request.url());
+    });
+
+    await first.getByRole("button", { name: "Log out" }).click();
+    const signOn = (page) => page.getByRole("button", { name: "Sign in with single sign-on" });
+    for (const page of [first, second]) await signOn(page).waitFor();
+    const headers = { cookie: `${name}=${value}`, "handfast-console": "1" };
+    const copy = () => send(`${node.url}/v1/login`, { headers });
+    assert.equal((await copy()).body.code, "logged_out");
+    assert.deepEqual([atIssuer, await cookies()], [[], []]);
+
+    // Keycloak asks for no password, and the new login is not the ended one.
+    await signOn(second).click();
+    await first.getByRole("button", { name: "Log out" }).waitFor();
+    assert.equal((await copy()).body.code, "logged_out");
+  });
 });
 
 testRecipes({

@@ -5,9 +5,8 @@ import "./ui/table.css";
 import "./ui/ui.css";
 import "./app/frame.css";
 import { render } from "preact";
-import { findViewer } from "./api/login";
-import { finishSignOn } from "./api/signOn";
+import { findFirstViewer } from "./api/login";
 import { App } from "./app/App";
 
-void finishSignOn().finally(() => void findViewer());
+void findFirstViewer();
 render(<App />, document.getElementById("app") ?? document.body);

@@ -58,6 +58,44 @@ it("a page whose login has ended asks for a new one", async ({ page, open, sees,
   assert.doesNotMatch(await page.content(), /sofa-green/);
 });
 
+it("a tab follows the logins and logouts of another", async (tab) => {
+  const { page, url, sees } = tab;
+  tab.allow(/status of 401/);
+  const [{ name, value }] = await page.context().cookies();
+  await tab.open("/transactions/order-2001");
+  await page.getByRole("button", { name: "Retry", exact: true }).first().click();
+  await sees("What will happen");
+  const second = await page.context().newPage();
+  await second.goto(`${url}/`);
+  await second.getByRole("button", { name: "Log out" }).click();
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+  await page.getByRole("button", { name: "Log in" }).waitFor();
+  const headers = { cookie: `${name}=${value}`, "handfast-console": "1" };
+  assert.equal((await (await fetch(`${url}/v1/login`, { headers })).json()).code, "logged_out");
+
+  await logIn(second, TOKENS.write);
+  await sees("Role: write");
+
+  // The second tab shows the form, although the first one has a login that stays valid.
+  await second.route("**/v1/login", (route) => route.fulfill({ status: 401 }), { times: 1 });
+  await second.reload();
+  await Promise.all([page.waitForEvent("load"), logIn(second, TOKENS.read)]);
+  await sees("Role: read");
+});
+
+it("the page says if a logout was not recorded", async ({ page, open, sees, logOut, allow }) => {
+  allow(/status of 503/);
+  await open("/transactions/order-2001");
+  await page.route("**/v1/login", async (route) => {
+    if (route.request().method() !== "DELETE") return route.continue();
+    await page.context().clearCookies();
+    await route.fulfill({ status: 503, json: { code: "store_unavailable", detail: "it is down" } });
+  });
+  await logOut();
+  await sees("a copy of its cookie may work");
+  await sees("it is down");
+});
+
 it("it works under a path prefix", { role: null, prefix: "/ops/handfast" }, async (tab) => {
   const { page, url } = tab;
   await tab.open("/transactions?state=stuck");

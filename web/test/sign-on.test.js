@@ -86,6 +86,25 @@ it("a person signs in, and the trail names them", { role: null, prefix: "/ops" }
   assert.deepEqual(await page.context().cookies(), []);
 });
 
+it("no tab signs in again after a logout", { role: null }, async (tab) => {
+  const { page, stage, url } = tab;
+  tab.allow(/status of 401/);
+  await tab.open("/transactions/order-2001");
+  const second = await page.context().newPage();
+  await second.goto(`${url}/`);
+  await signIn({ page: second, allow: tab.allow }, ADA);
+  await tab.sees("sofa-green");
+  const [{ value }] = await page.context().cookies();
+  let signIns = 0;
+  page.on("request", (request) => (signIns += Number(request.url().includes("/authorize"))));
+
+  await second.getByRole("button", { name: "Log out" }).click();
+  await page.getByRole("button", { name: "Sign in with single sign-on" }).waitFor();
+  await tab.settled();
+  assert.deepEqual([signIns, await page.context().cookies()], [0, []]);
+  assert.equal((await ask(stage.url, value)).code, "logged_out");
+});
+
 it("a page whose token has expired signs in again", { role: null }, async (tab) => {
   const context = tab.page.context();
   tab.allow(/status of 401/);
@@ -174,6 +193,21 @@ it("new keys of every kind work at once, and old ones without the issuer", async
   await server.start(port, "127.0.0.1");
   server.issuer.url = url;
   assert.equal((await ask(stage.url, unseen)).status, 200);
+});
+
+it("a logout ends its JWT under every signature, and no other JWT", async ({ stage }) => {
+  const kid = "random-signatures";
+  await server.issuer.keys.generate("ES256", { kid });
+  const [token, other] = [await jwt({ jti: "1" }, { kid }), await jwt({ jti: "2" }, { kid })];
+  const signed = token.slice(0, token.lastIndexOf("."));
+  const key = { key: server.issuer.keys.get(kid), format: "jwk", dsaEncoding: "ieee-p1363" };
+  const twin = `${signed}.${sign("sha256", Buffer.from(signed), key).toString("base64url")}`;
+  assert.equal((await ask(stage.url, twin)).status, 200);
+  const headers = { cookie: `handfast_login=${token}` };
+  assert.equal((await fetch(`${stage.url}/v1/login`, { method: "DELETE", headers })).status, 204);
+  assert.equal((await ask(stage.url, twin)).code, "logged_out");
+  assert.equal((await ask(stage.url, other, "/v1/login", { token })).code, "logged_out");
+  assert.equal((await ask(stage.url, other)).status, 200);
 });
 
 const cluster = suite(undefined, {

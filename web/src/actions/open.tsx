@@ -3,20 +3,23 @@
 import { type ComponentChild, render } from "preact";
 
 import { useCan } from "../api";
+import { session } from "../api/login";
 import { Button } from "../ui";
 import type { Action } from "./action";
 import { ActionDialog } from "./ActionDialog";
 
 /**
  * Draws a dialog outside the page. The row that opened it often leaves a live list as soon as the
- * action works, and the result must stay.
+ * action works, and the result must stay. A logout in another tab closes it.
  */
 export function openDialog(draw: (close: () => void) => ComponentChild): void {
   const root = document.body.appendChild(document.createElement("div"));
   const close = () => {
+    unsubscribe();
     render(null, root);
     root.remove();
   };
+  const unsubscribe = session.subscribe(() => session.get().isLoggedOut && close());
   render(draw(close), root);
 }
 

@@ -29,10 +29,10 @@ export async function beginSignOn(): Promise<void> {
   location.assign(url);
 }
 
-/** Trades the issuer's code for the cookie, if the browser has just come back. */
-export async function finishSignOn(): Promise<void> {
+/** Trades the issuer's code for the cookie, if the browser has just come back. True on success. */
+export async function finishSignOn(): Promise<boolean> {
   const query = new URLSearchParams(location.search);
-  if (!query.has("state")) return;
+  if (!query.has("state")) return false;
   const kept = JSON.parse(sessionStorage.getItem(KEPT) ?? "null") as Kept | null;
   sessionStorage.removeItem(KEPT);
   history.replaceState(null, "", ownAddress() + (kept?.hash ?? ""));
@@ -45,6 +45,12 @@ export async function finishSignOn(): Promise<void> {
     signOnFailure.set(`The issuer has refused: ${why}`);
   } else {
     const back = { code, verifier: kept.verifier, redirect_uri: ownAddress() };
-    await post("v1/sign-on", back).catch((error: Error) => signOnFailure.set(error.message));
+    try {
+      await post("v1/sign-on", back);
+      return true;
+    } catch (caught) {
+      signOnFailure.set((caught as Error).message);
+    }
   }
+  return false;
 }

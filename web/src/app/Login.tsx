@@ -1,7 +1,7 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { ApiError } from "../api";
-import { logIn, session } from "../api/login";
+import { logIn, logoutFailure, session } from "../api/login";
 import { beginSignOn, findSignOn, signOnFailure } from "../api/signOn";
 import { useStore } from "../api/store";
 import { Button, Card, Field, Notice, PageHeader } from "../ui";
@@ -54,6 +54,19 @@ function SignOnChoice() {
   );
 }
 
+function UnconfirmedLogout() {
+  const failure = useStore(logoutFailure);
+  if (!failure) return null;
+  return (
+    <div role="alert">
+      <Notice tone="warn" title="The node did not confirm the logout">
+        <p>This browser is logged out, but a copy of its cookie may work until it expires.</p>
+        <p>Cause: {failure}</p>
+      </Notice>
+    </div>
+  );
+}
+
 /** Asks for a token. The address stays, so a link leads to its page after the login. */
 export function LoginPage() {
   const input = useRef<HTMLInputElement>(null);
@@ -84,6 +97,7 @@ export function LoginPage() {
     <Entrance>
       <form class="stack" method="post" onSubmit={(event) => void submit(event)}>
         <PageHeader title="Log in" description="Your token decides what you may see and do." />
+        <UnconfirmedLogout />
         <SignOnChoice />
         <Field label="Token" hint={hint} error={error}>
           <input

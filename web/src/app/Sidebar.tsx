@@ -1,5 +1,5 @@
-import { useState } from "preact/hooks";
-import { logOut, type Viewer } from "../api/login";
+import { logOut, logoutFailure, type Viewer } from "../api/login";
+import { useStore } from "../api/store";
 import { href, useRoute } from "../router";
 import { Button, Icon, type IconName } from "../ui";
 import { ThemeChoice } from "./ThemeChoice";
@@ -59,7 +59,7 @@ export function Sidebar(props: { viewer: Viewer; open: boolean; onClose: () => v
 }
 
 function Who({ viewer }: { viewer: Viewer }) {
-  const [failed, setFailed] = useState(false);
+  const failed = useStore(logoutFailure) !== "";
   return (
     <>
       <div class="viewer">
@@ -80,7 +80,7 @@ function Who({ viewer }: { viewer: Viewer }) {
             small
             aria-label="Log out"
             title="Log out"
-            onClick={() => logOut().catch(() => setFailed(true))}
+            onClick={() => void logOut()}
           >
             <Icon name="leave" />
           </Button>
