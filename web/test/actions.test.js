@@ -215,6 +215,33 @@ it("the commands beside the actions run in a shell", async (tab) => {
   await stage.reaches("by-error", "committed");
 });
 
+it("erase takes one transaction, or the finished ones of a label", async (tab) => {
+  const { stage, page, sees, axe } = tab;
+  const labels = { customer: "ann" };
+  for (const gid of ["ann-1", "ann-2"]) {
+    await transfer(stage, gid, 5, { labels });
+    await stage.reaches(gid, "committed");
+  }
+  await transfer(stage, "ann-open", 5, { labels, hold: true, deadline_ms: 600_000 });
+  await stage.reaches("ann-open", "held");
+  const dialog = await begin(tab, "/transactions/ann-1", "Erase");
+  await sees("This erases the data of 1 transaction");
+  await dialog.getByLabel("Reason").fill("ticket 7");
+  await button(dialog, "Erase").click();
+  await sees("The data are erased");
+  await button(dialog, "Close").click();
+  await sees("labels and history are erased");
+  assert.doesNotMatch(await page.getByRole("main").innerText(), /customer|Votes|Decided/);
+  await axe();
+
+  await begin(tab, "/transactions?label=customer%3Dann", "Erase all");
+  await dialog.getByLabel("Reason").fill("ticket 7");
+  await button(dialog, "Erase 1 transaction").click();
+  await sees("1 of 1 transaction accepted");
+  assert((await shown(stage, "ann-2")).erased);
+  await stage.api("POST /v1/transactions/ann-open:abort", { reason: "it holds locks" });
+});
+
 it("the role read sees no actions", { role: "read" }, async ({ stage, page, open, sees }) => {
   await stuckDelivery(stage, "looked-at");
   for (const route of ["/transactions/looked-at", "/transactions?state=stuck"]) {

@@ -103,6 +103,7 @@ const sagaCount = ({ gidUses }: GroupPlan) =>
   new Set(Object.keys(gidUses).map((saga) => saga.split("@")[0])).size;
 
 async function exampleOf(gid: string, command: Command) {
+  if (command.verb === "erase") return undefined;
   if (command.verb === "restart") return <RestartPlan dry={await dryRestart(gid, command)} />;
   return <Plan dry={await dryRun(gid, command)} />;
 }
@@ -147,7 +148,7 @@ function stepsOf(
       const result = await runGroup({ filter, command, reason, plan }, signal, (sofar) =>
         show(<Progress plan={plan} result={sofar} />),
       );
-      return <ResultReport plan={plan} result={result} />;
+      return <ResultReport plan={plan} result={result} makesCalls={command.verb !== "erase"} />;
     },
   };
 }

@@ -10,7 +10,8 @@ import { cautionOf } from "./wording";
 /** The most gids that a list draws. Its button copies all. */
 const SHOWN_MAX = 100;
 
-function Gids({ title, of, open }: { title: string; of: Notes | string[]; open?: boolean }) {
+/** A folded list of transactions, each with its note. */
+export function Gids({ title, of, open }: { title: string; of: Notes | string[]; open?: boolean }) {
   const rows: string[][] = Array.isArray(of) ? of.map((gid) => [gid]) : [...of];
   if (rows.length === 0) return null;
   return (
@@ -96,7 +97,8 @@ export function Progress({ plan, result }: { plan: GroupPlan; result?: GroupResu
   );
 }
 
-export function ResultReport({ plan, result }: { plan: GroupPlan; result: GroupResult }) {
+export function ResultReport(props: { plan: GroupPlan; result: GroupResult; makesCalls: boolean }) {
+  const { plan, result, makesCalls } = props;
   const { taken, refused, unknown, halted } = result;
   const accepted = new Set(taken);
   const unsent = plan.taken.filter(
@@ -108,7 +110,9 @@ export function ResultReport({ plan, result }: { plan: GroupPlan; result: GroupR
         tone={taken.length === plan.taken.length ? "info" : "warn"}
         title={`${count(taken.length)} of ${plural(plan.taken.length, "transaction")} accepted the command`}
       >
-        {taken.length > 0 && <p>The calls that follow from it may still be under way.</p>}
+        {makesCalls && taken.length > 0 && (
+          <p>The calls that follow from it may still be under way.</p>
+        )}
         {unknown.size > 0 && (
           <p>The result of {count(unknown.size)} is unknown. Look at them before you repeat it.</p>
         )}

@@ -14,9 +14,17 @@ import {
 import { Button, Code, Notice, StateBadge } from "../ui";
 import { type Action, checkUnchanged, waitingFor } from "./action";
 import { ActionDialog } from "./ActionDialog";
-import { canRestart, type RepairVerb, sendsCalls, verbsOf, verbsOfBranch } from "./applies";
+import {
+  canErase,
+  canRestart,
+  type RepairVerb,
+  sendsCalls,
+  verbsOf,
+  verbsOfBranch,
+} from "./applies";
 import { type Command, dryRun, type Ending, give, wordsOf } from "./command";
 import { useDraft } from "./DraftForm";
+import { EraseAction } from "./Erase";
 import { canExtend, ExtendAction } from "./Extend";
 import { BranchChoice, Check, EndingChoice, type Options, Text } from "./forms";
 import { openDialog } from "./open";
@@ -228,7 +236,9 @@ export function TransactionActions(props: Props) {
   );
   const hasRestart = canOperate && name === undefined && canRestart(transaction);
   const hasExtend = canOperate && name === undefined && canExtend(transaction);
-  if (verbs.length + waits.length + timed.length === 0 && !hasRestart && !hasExtend) return null;
+  const hasErase = canOperate && name === undefined && canErase(transaction);
+  const hasOther = hasRestart || hasExtend || hasErase;
+  if (verbs.length + waits.length + timed.length === 0 && !hasOther) return null;
   return (
     <div class="row" role="group" aria-label={`Actions for ${name ?? transaction.gid}`}>
       {waits.map((one) => (
@@ -251,6 +261,7 @@ export function TransactionActions(props: Props) {
           {LABELS[verb]}
         </Button>
       ))}
+      {hasErase && <EraseAction transaction={transaction} />}
     </div>
   );
 }

@@ -13,10 +13,11 @@ import { type Filter, selecting, type Verb } from "./command";
 
 const UNDECIDED = ["preparing", "running", "held"];
 const ENDED = ["committed", "aborted"];
+const FINISHED = [...ENDED, "mixed"];
 const ABORTED = ["aborting", "aborted"];
 
 /** The commands that go on with the same transaction. A restart begins another. */
-export type RepairVerb = Exclude<Verb, "restart">;
+export type RepairVerb = Exclude<Verb, "restart" | "erase">;
 
 function isDecided({ state }: Transaction): boolean {
   return !UNDECIDED.includes(state);
@@ -70,8 +71,12 @@ export function verbsOf(transaction: Transaction): RepairVerb[] {
 export function canRestart(transaction: Transaction): boolean {
   const { saga, state, restarted_as, branches = [] } = transaction;
   const isUndone = branches.every((one) => one.kind === "deliver" || !dueVerb(transaction, one));
-  return !!saga && ABORTED.includes(state) && isUndone && !restarted_as;
+  return !!saga && ABORTED.includes(state) && isUndone && !restarted_as && !transaction.erased;
 }
+
+/** Whether it may be finished, and still has its data. */
+export const canErase = ({ state, erased }: Transaction): boolean =>
+  FINISHED.includes(state) && !erased;
 
 const VERBS_OF_STATE: Record<string, Verb[]> = {
   stuck: ["retry", "edit", "rerun", "resolve", "abort"],
@@ -93,6 +98,7 @@ const VERBS_OF_STATE: Record<string, Verb[]> = {
 const STATES_OF_VERB: Partial<Record<Verb, string[]>> = {
   abort: UNDECIDED,
   restart: ABORTED,
+  erase: FINISHED,
   rerun: ["committing", "mixed"],
 };
 
@@ -106,7 +112,11 @@ const KINDS_OF_VERB: Partial<Record<Verb, string[]>> = {
 export function verbsOfFilter(filter: Filter): Verb[] {
   if (Object.keys(selecting(filter)).length === 0) return [];
   if (filter.waiting) return ["abort"];
-  return filter.state ? (VERBS_OF_STATE[filter.state] ?? []) : ["retry", "abort", "restart"];
+  const { state, label = [] } = filter;
+  const verbs: Verb[] = state ? (VERBS_OF_STATE[state] ?? []) : ["retry", "abort", "restart"];
+  // A label finds one customer's runs. Any other filter could erase everybody's by a slip.
+  const offersErase = label.length > 0 && (!state || FINISHED.includes(state));
+  return offersErase ? [...verbs, "erase"] : verbs;
 }
 
 /** Whether the command is worth a button. If the group has more pages, it may apply to those. */

@@ -1,6 +1,7 @@
 /** The operator's commands to transactions, as requests and for the command line. */
 
 import {
+  type BulkDone,
   type BulkRestarted,
   type DryRun,
   type ListFilter,
@@ -24,7 +25,7 @@ export interface RestartCommand {
 
 export type Command =
   | RestartCommand
-  | { verb: "commit" | "abort" }
+  | { verb: "commit" | "abort" | "erase" }
   | { verb: "retry"; branch?: string | undefined; freshKey?: boolean }
   | { verb: "rerun"; branch?: string | undefined }
   | { verb: "resolve"; branch: string; outcome: Ending; anyway?: boolean; output?: unknown }
@@ -96,6 +97,11 @@ export function dryRestart(gid: string, command: RestartCommand): Promise<Restar
 
 export function restart(gid: string, command: RestartCommand, reason: string): Promise<Restarted> {
   return send(gid, command, reason, false);
+}
+
+/** Erases a transaction, with its other tries, unused signals and outbox rows. */
+export function erase(gid: string, reason: string, isDry: boolean): Promise<BulkDone> {
+  return post("v1/transactions:erase", { gid, reason }, { dry_run: isDry });
 }
 
 /** The dry run for one page of a group. Only a restart has more fields than `BulkDone`. */

@@ -6,7 +6,16 @@
 import { get, path, type Transaction } from "../api";
 import { isRefusal, messageOf, NotKnownYet } from "./action";
 import { mayBeLost } from "./applies";
-import { type Command, dryRestart, dryRun, dryRunAll, type Filter, give, restart } from "./command";
+import {
+  type Command,
+  dryRestart,
+  dryRun,
+  dryRunAll,
+  erase,
+  type Filter,
+  give,
+  restart,
+} from "./command";
 import { type Draft, isSameDraft, readDraft } from "./draft";
 import { cautionOf } from "./wording";
 
@@ -158,10 +167,17 @@ export async function runGroup(
     unknown: new Map(),
     cautions: new Map(),
   };
-  const send = async (gid: string, one: Command) => {
+  /** Returns a refusal that came in a successful response. */
+  const send = async (gid: string, one: Command): Promise<string | undefined> => {
+    if (one.verb === "erase") {
+      const { unknown = [], refused = {} } = await erase(gid, reason, false);
+      if (unknown.length > 0) throw new NotKnownYet(`${unknown.join(", ")} may not be erased`);
+      return Object.values(refused)[0];
+    }
     if (one.verb !== "restart") return void (await give(gid, one, reason));
     const [caution] = (await restart(gid, one, reason)).cautions ?? [];
     if (caution) result.cautions.set(gid, cautionOf(caution));
+    return undefined;
   };
   const giveTo = async (gid: string) => {
     let [isSent, before] = [false, ""];
@@ -170,7 +186,8 @@ export async function runGroup(
       if (typeof commands === "string") return void result.refused.set(gid, commands);
       isSent = true;
       for (const one of commands) {
-        await send(gid, one);
+        const refusal = await send(gid, one);
+        if (refusal) return void result.refused.set(gid, refusal);
         before = "after another of its branches had accepted it: ";
       }
       result.taken.push(gid);

@@ -11,6 +11,7 @@ export const LABELS: Record<Verb, string> = {
   commit: "Commit",
   abort: "Abort",
   restart: "Restart",
+  erase: "Erase",
 };
 
 /** What a command does, for those who have not met it. */
@@ -22,6 +23,10 @@ export const MEANINGS: Record<Verb, string> = {
   commit: "Commits in place of the caller. This cannot be taken back.",
   abort: "Aborts, and undoes what is done. This cannot be taken back.",
   restart: "Runs an aborted saga again, with its input and labels. At most one try commits.",
+  erase:
+    "Erases input, outputs, labels and history, also of other tries, unused signals and outbox " +
+    "rows. The gid, the outcome and your reason stay, so name no person in it. " +
+    "This cannot be taken back.",
 };
 
 const RESTART_CAUTIONS: Record<string, string> = {
@@ -47,7 +52,7 @@ export const cautionOf = (word: string): string => RESTART_CAUTIONS[word] ?? wor
 export function mannerOf(verb: Verb): Pick<Action, "confirm" | "danger" | "reason"> {
   return {
     confirm: LABELS[verb],
-    danger: ["resolve", "commit", "abort", "restart"].includes(verb),
+    danger: ["resolve", "commit", "abort", "restart", "erase"].includes(verb),
     reason: verb === "retry" ? "optional" : "required",
   };
 }

@@ -1,6 +1,6 @@
 import type { OutboxStatus } from "../../api";
 import { href } from "../../router";
-import { Card, type Column, duration, Notice, StateBadge, Table } from "../../ui";
+import { Badge, Card, type Column, duration, Notice, StateBadge, Table } from "../../ui";
 import { Sentence } from "../transaction/Sentence";
 
 const COLUMNS: Column<OutboxStatus>[] = [
@@ -15,6 +15,22 @@ const COLUMNS: Column<OutboxStatus>[] = [
       if (ageMs !== undefined) return duration(ageMs);
       // A table that cannot be read may have rows.
       return <span class="muted">{trouble === undefined ? "none" : "unknown"}</span>;
+    },
+  },
+  {
+    title: "Copies for a restore",
+    cell: ({ without_copies: why, trouble }) => {
+      if (why === undefined) {
+        return <span class="muted">{trouble === undefined ? "kept" : "unknown"}</span>;
+      }
+      return (
+        <>
+          <Badge tone="warn" icon="warning">
+            Not kept
+          </Badge>{" "}
+          A restore would lose the rows taken since its backup: <Sentence text={why} />
+        </>
+      );
     },
   },
   {

@@ -11,6 +11,7 @@ import {
   branchesOf,
   compensationOf,
   dueVerb,
+  hasOnlyOutcome,
   isCompensation,
   named,
   nameList,
@@ -50,8 +51,8 @@ function Reason({ tx, reason }: { tx: Transaction; reason: AbortReason }) {
         <span class="muted mono small">[{reason.code}]</span>
       </p>
       {stack && <Code block text={stack} />}
-      {reason.cure && <Cure text={reason.cure} />}
-      {reason.retryable && !tx.restarted_as && tx.state !== "mixed" && (
+      {reason.cure && !tx.erased && <Cure text={reason.cure} />}
+      {reason.retryable && !tx.restarted_as && !tx.erased && tx.state !== "mixed" && (
         <p class="muted">
           <Sentence text={tx.saga ? RESTART_HINT : "The same work may succeed under a new gid."} />
         </p>
@@ -216,10 +217,10 @@ export function Summary({ tx }: { tx: Transaction }) {
         <Parent tx={tx} />
         <Tries tx={tx} />
         <Why tx={tx} />
-        <Next tx={tx} />
+        {!hasOnlyOutcome(tx) && <Next tx={tx} />}
         <Warnings tx={tx} />
       </dl>
-      <Stages tx={tx} />
+      {!tx.erased && <Stages tx={tx} />}
     </section>
   );
 }

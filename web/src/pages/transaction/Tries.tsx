@@ -26,7 +26,7 @@ function NextTry({ tx, gid }: { tx: Transaction; gid: string }) {
           </>
         )}
       </p>
-      {error?.status === 404 && (
+      {error?.status === 404 && !tx.erased && (
         <p>
           The node does not know that try. If the restart was interrupted, repeat it.{" "}
           <RestartAction transaction={tx} />

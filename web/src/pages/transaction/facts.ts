@@ -138,3 +138,7 @@ export const isSuspended = (branch: BranchView): boolean =>
 /** Whether its call waits for the limit of its step. The node says so only in this text. */
 export const isLimited = (branch: BranchView): boolean =>
   branch.waits_for?.startsWith("its turn under the `limit`") ?? false;
+
+/** Whether it is erased. Its branches come back only if a later finding needs an operator. */
+export const hasOnlyOutcome = (tx: Transaction): boolean =>
+  !!tx.erased && branchesOf(tx).length === 0;

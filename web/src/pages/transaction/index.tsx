@@ -4,6 +4,7 @@ import { CommandLine, TransactionActions } from "../../actions";
 import { path, type Transaction, useCan, useLive } from "../../api";
 import { href } from "../../router";
 import {
+  Badge,
   Card,
   Code,
   Empty,
@@ -17,7 +18,7 @@ import {
   timestamp,
 } from "../../ui";
 import { Branches } from "./Branches";
-import { branchesOf, decidesWithShards } from "./facts";
+import { branchesOf, decidesWithShards, hasOnlyOutcome } from "./facts";
 import { Failures } from "./Failures";
 import { History } from "./History";
 import { Summary } from "./Summary";
@@ -45,7 +46,7 @@ function About({ tx }: { tx: Transaction }) {
           ["Queue key", tx.queued?.key && <Code text={tx.queued.key} />],
           ["Delayed until", tx.queued?.delayed_until_ms && timestamp(tx.queued.delayed_until_ms)],
           [tx.queued ? "Queued" : "Begun", begun && timestamp(begun.at_ms)],
-          ["Decided", tx.decided_at_ms && timestamp(tx.decided_at_ms)],
+          ["Decided", !tx.erased && tx.decided_at_ms && timestamp(tx.decided_at_ms)],
           ["Command", <CommandLine words={["tx", "show", tx.gid]} />],
         ]}
       />
@@ -62,7 +63,7 @@ function Input({ tx }: { tx: Transaction }) {
       </Card>
     );
   }
-  if (maySee || !branchesOf(tx).some((branch) => branch.calls)) return null;
+  if (maySee || tx.erased || !branchesOf(tx).some((branch) => branch.calls)) return null;
   return (
     <Card title="Input">
       <p class="muted">Only the role operate sees the input, and the calls with their values.</p>
@@ -95,6 +96,7 @@ export function TransactionPage({ gid }: { gid: string }) {
             <>
               <StateBadge state={shownState(data)} />
               {data.stuck && <StateBadge state="stuck" />}
+              {data.erased && <Badge>Erased</Badge>}
               <Labels labels={data.labels} />
             </>
           )
@@ -108,7 +110,7 @@ export function TransactionPage({ gid }: { gid: string }) {
           {(tx) => (
             <>
               <Summary tx={tx} />
-              <Branches key={gid} tx={tx} at={at} onDone={refresh} />
+              {!hasOnlyOutcome(tx) && <Branches key={gid} tx={tx} at={at} onDone={refresh} />}
               <Failures tx={tx} />
               <div class="columns">
                 <Input tx={tx} />

@@ -6,6 +6,7 @@ import {
   decidesWithShards,
   decisionOf,
   dueVerb,
+  hasOnlyOutcome,
   isAgainst,
   isOnAbort,
   isRerun,
@@ -95,7 +96,17 @@ function aborted(tx: Transaction): Verdict {
   return [`It is aborted, but some of it ${isSure ? "stays" : "may stay"}.`, noUndo];
 }
 
+/** Without the branches, it is not known what has happened or is left at the participants. */
+function erased(tx: Transaction): Verdict {
+  const detail = "Its input, outputs, labels and history are erased.";
+  if (tx.state === "mixed") return ["A branch ended against the decision.", detail];
+  if (tx.outcome === "committed") return ["It is committed.", detail];
+  const isLastTry = tx.saga && !tx.restarted_as;
+  return ["It is aborted.", isLastTry ? `${detail} It cannot be restarted.` : detail];
+}
+
 export function verdictOf(tx: Transaction): Verdict {
+  if (hasOnlyOutcome(tx)) return erased(tx);
   if (tx.queued?.on_hold) {
     return [
       "It may have begun in the lost part of the log.",
