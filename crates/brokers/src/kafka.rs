@@ -25,8 +25,8 @@ use self::{
     link::{Cluster, Link, failure, only},
 };
 use crate::{
-    Access, Broker, Consumer, Failure, Finding, FirstMessage, Gap, Outgoing, Pending, Settings,
-    Start,
+    Access, Broker, Consumer, Failure, Finding, FirstMessage, Gap, Incoming, Outgoing, Pending,
+    Settings, Start,
 };
 
 /// Kafka has no place for an id, so it travels in this header.
@@ -96,6 +96,10 @@ impl Broker for Kafka {
 
     fn check_name(&self, destination: &str, _: Access) -> Result<(), Failure> {
         link::check_topic(destination)
+    }
+
+    fn stored_at_ms(&self, message: &Incoming) -> Option<u64> {
+        message.properties.iter().find(|(name, _)| name == "timestamp")?.1.parse().ok()
     }
 
     fn publish(&self, messages: Vec<Outgoing>) -> Pending<'_, Vec<Result<(), Failure>>> {

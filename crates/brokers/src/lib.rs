@@ -101,6 +101,12 @@ pub trait Broker: Send + Sync {
         Box::pin(async { Ok(false) })
     }
 
+    /// The time that the broker keeps with a received message, in ms since 1970. `None` if it keeps
+    /// none.
+    fn stored_at_ms(&self, _message: &Incoming) -> Option<u64> {
+        None
+    }
+
     /// Why a consumer that has subscribed before cannot go on where it was, if that is so.
     fn gap<'a>(
         &'a self,

@@ -23,8 +23,8 @@ use tokio::time::timeout;
 
 use self::{consumer::Puller, link::Link, stream::Stream};
 use crate::{
-    Access, Broker, Consumer, Failure, Finding, FirstMessage, Gap, Outgoing, Pending, Settings,
-    Start, address::Address, tls,
+    Access, Broker, Consumer, Failure, Finding, FirstMessage, Gap, Incoming, Outgoing, Pending,
+    Settings, Start, address::Address, tls,
 };
 
 const PORT: u16 = 4222;
@@ -110,6 +110,11 @@ impl Broker for Nats {
 
     fn check_name(&self, destination: &str, access: Access) -> Result<(), Failure> {
         message::check_subject(destination, access == Access::Read)
+    }
+
+    fn stored_at_ms(&self, message: &Incoming) -> Option<u64> {
+        let (_, time_ns) = message.place.as_deref()?.rsplit_once('/')?;
+        Some(time_ns.parse::<u64>().ok()? / 1_000_000)
     }
 
     fn publish(&self, messages: Vec<Outgoing>) -> Pending<'_, Vec<Result<(), Failure>>> {

@@ -11,6 +11,7 @@ use handfast_client::{
         GroupRetry, GroupSettings, RetriedKeys, SkipEvent,
     },
 };
+use handfast_node::config::subscription_store::SubscriptionStore;
 
 use super::{client, confirm};
 use crate::{
@@ -96,8 +97,9 @@ async fn plan_skip(
     only: Option<u64>,
 ) -> Result<(FailingKey, String), Failure> {
     let mut failing = show(hf, name, usize::MAX).await?.failing.into_iter();
+    let is_all = only.is_none() && key == SubscriptionStore(name).lost_key();
     let found = failing.find(|it| {
-        it.key == key
+        (is_all || it.key == key)
             && it.parked_at_ms.is_some()
             && only.is_none_or(|only| Some(only) == it.position)
     });
@@ -105,7 +107,11 @@ async fn plan_skip(
         || Failure::new(Exit::Usage, format!("the key {key} is not parked for such an event"));
     let found = found.and_then(|found| Some((found.position?, found)));
     let (position, found) = found.ok_or_else(|| missing().cure("handfast group show"))?;
-    Ok((found, format!("skip the event at position {position} in the group {name}")))
+    let what = match is_all {
+        true => "all messages that may have run before the loss".into(),
+        false => format!("the event at position {position}"),
+    };
+    Ok((found, format!("skip {what} in the group {name}")))
 }
 
 /// The first groups with a prefix.

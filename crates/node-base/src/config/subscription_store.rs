@@ -27,6 +27,12 @@ impl SubscriptionStore<'_> {
         format!("{HELD_PREFIX}{}:", self.0)
     }
 
+    /// The key by which an operator retries or skips all its messages that may have run before a
+    /// loss. No stream has this name.
+    pub fn lost_key(self) -> String {
+        self.held_prefix() + "lost"
+    }
+
     /// The group that keeps its position while its own group is replaced.
     pub fn spare_group(self) -> String {
         format!("{}{SPARE_SUFFIX}", self.0)

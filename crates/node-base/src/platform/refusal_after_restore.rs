@@ -67,6 +67,11 @@ impl Hold {
         (self.loss > 0 && age < self.lasts).then_some(at_ms)
     }
 
+    /// When the last loss was accepted, however long ago that is.
+    pub fn accepted_at_ms(&self) -> Option<u64> {
+        (self.loss > 0).then_some(self.loss / 1_000)
+    }
+
     pub fn is_on(&self) -> bool {
         self.is_on.load(Ordering::Relaxed) && self.lost_at_ms().is_some()
     }

@@ -94,6 +94,8 @@ pub enum FailureKind {
     ActionGivenUp,
     /// A key is parked because a chain of causes repeats.
     Loop,
+    /// A message is parked because its saga may have run in the period that the log has lost.
+    MayHaveRun,
     /// A call was not made, because it uses a missing value.
     NotCalled,
     /// The same, where the branch has paused. The text begins with the refusal's code.
@@ -105,6 +107,7 @@ impl FailureKind {
         match self {
             Self::ActionGivenUp => "given up: ",
             Self::Loop => "a loop: ",
+            Self::MayHaveRun => "it may have run before the loss: ",
             Self::NotCalled => "it could not be called: ",
             Self::Lack => "missing_output: ",
         }
@@ -196,6 +199,7 @@ mod tests {
         for (kind, text) in [
             (FailureKind::ActionGivenUp, "given up: why"),
             (FailureKind::Loop, "a loop: why"),
+            (FailureKind::MayHaveRun, "it may have run before the loss: why"),
             (FailureKind::NotCalled, "it could not be called: why"),
             (FailureKind::Lack, "missing_output: why"),
         ] {

@@ -11,6 +11,7 @@ mod checks;
 mod concerns;
 mod keys;
 mod loops;
+mod loss;
 mod metrics;
 mod needs;
 mod parking;
@@ -28,5 +29,6 @@ pub use self::service::Groups;
 #[doc(hidden)]
 pub use self::{
     loops::Seen,
+    loss::LossVerdict,
     subscribed::{BrokerProgress, SubscriptionPart},
 };

@@ -4,6 +4,8 @@
 //! followed by another under the next gid: `GID`, `GID:try2`, and so on. Everybody walks these in
 //! order, so at most one of them commits.
 
+mod lost_period;
+
 use handfast_node_base::{
     platform::{
         backoff::Backoff,
@@ -18,13 +20,15 @@ use handfast_node_coordinator::{
 use handfast_wire::{self as wire, BranchState, Outcome, State, When};
 use tokio::time::Instant;
 
+pub(crate) use self::lost_period::LostPeriod;
+
 /// What a run means for its cause.
 pub(crate) enum Fate {
     /// It may still abort for a passing reason, or is being undone after that.
     Open,
     /// It has committed, cannot abort any more, or [is the last try](next_try::is_last_try).
     Kept,
-    /// It has aborted, and that is the saga's answer.
+    /// It has aborted, and that is the saga's answer, or the run is erased.
     Aborted,
     /// It is undone, and another run may succeed.
     Again(RunFailure),
@@ -105,6 +109,18 @@ impl<'a> RetriedRuns<'a> {
         }
     }
 
+    /// Goes to the next try if that is known, and this run has aborted and is erased, which hides
+    /// whether another was to follow. Returns whether it did.
+    pub async fn pass_erased(&mut self, run: &wire::TransactionView) -> Result<bool, Problem> {
+        if !run.erased || run.outcome != Outcome::Aborted || self.number >= TRIES_MAX {
+            return Ok(false);
+        }
+        let next = vec![gid_of(self.first_gid, self.number + 1)];
+        let is_known = self.transactions.coordinator().api().first_known(next).await?.is_some();
+        self.number += usize::from(is_known);
+        Ok(is_known)
+    }
+
     /// Goes to the last try that is known, and returns its fate.
     pub async fn go_to_last(&mut self) -> Result<Option<Fate>, Problem> {
         self.go_to_known((1..=TRIES_MAX).rev().collect()).await?;
@@ -125,6 +141,9 @@ impl<'a> RetriedRuns<'a> {
                 return Ok(NextStep::Begin(self.gid()));
             };
             check(&run, self.has_begun)?;
+            if self.pass_erased(&run).await? {
+                continue;
+            }
             match fate(&run, self.starter) {
                 Fate::Open
                     if self.until.is_none_or(|until| !run.stuck && Instant::now() < until) =>
@@ -168,6 +187,8 @@ pub(crate) fn fate(run: &wire::TransactionView, starter: TryStarter) -> Fate {
             return Fate::Kept;
         }
         Outcome::Unknown => return Fate::Open,
+        // Its data must not come back, and nothing shows whether another try would be safe.
+        Outcome::Aborted if run.erased => return Fate::Aborted,
         Outcome::Aborted => {}
     }
     let Some(reason) = next_try::failure(run, starter) else { return Fate::Aborted };

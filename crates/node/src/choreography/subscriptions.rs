@@ -15,6 +15,7 @@ mod given_ids;
 mod group;
 mod held;
 mod lag;
+mod loss;
 mod message;
 mod notes;
 mod overflow;
@@ -27,7 +28,7 @@ mod tests;
 mod waits;
 mod worker;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use handfast_node_base::{
     config::{Action, Config},
@@ -42,7 +43,7 @@ use prometheus_client::{
 use tokio::task::AbortHandle;
 
 use self::subscriber::{Counts, Subscriber};
-use crate::sagas::Definitions;
+use crate::{choreography::retried_runs::LostPeriod, sagas::Definitions};
 
 /// The subscriptions of a node. Cheap to clone.
 #[derive(Clone)]
@@ -70,6 +71,8 @@ impl Subscriptions {
         sagas.set_users("subscription", users.collect());
         // The node takes no request yet. A store that is closed gives no event to anybody.
         let history_to = events.last_position().unwrap_or(0);
+        let retention = Duration::from_millis(config.retention_ms);
+        let lost_period = LostPeriod::new(transactions, groups.hold(), retention);
         for settings in &config.subscriptions {
             groups.reserve(&settings.name, true);
             let subscriber = Arc::new(Subscriber {
@@ -84,6 +87,7 @@ impl Subscriptions {
                 parking: tokio::sync::Mutex::default(),
                 waits: waits::Waits::default(),
                 history_to,
+                lost_period,
             });
             let source = subscriber.wanted(None);
             groups.set_source(&settings.name, &source.prefix, &source.types);

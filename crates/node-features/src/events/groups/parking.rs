@@ -9,7 +9,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use handfast_core::group::{Answer, Ask, Consumers, EventKey};
 use handfast_events::store::Position;
 use handfast_node_base::{
-    platform::partition_host::{NotAsked, Partition},
+    platform::{
+        partition_host::{NotAsked, Partition},
+        stored_texts::FailureKind,
+    },
     problem::Problem,
 };
 
@@ -23,6 +26,9 @@ pub struct OperatorRetry {
     pub position: Position,
     /// The last position of the store at the time of the retry.
     pub last: Position,
+    /// `last` of the latest retry for which the key was parked because it may have run before a
+    /// loss; 0 if there was none.
+    pub released_to: Position,
 }
 
 /// Operators' retries by group and key, in memory only. If a restart loses an entry too early, its
@@ -93,7 +99,12 @@ impl Groups {
         retries.retain(|key, retried| behind.contains_key(key) || retried.last > passed);
         for (key, behind) in behind.iter().filter(|(key, _)| only.is_none_or(|it| it == &***key)) {
             if let Some(parked) = &behind.parked {
-                retries.insert(Arc::clone(key), OperatorRetry { position: parked.position, last });
+                let released_to = match FailureKind::MayHaveRun.read(&parked.reason) {
+                    Some(_) => last,
+                    None => retries.get(key).map_or(0, |earlier| earlier.released_to),
+                };
+                let retry = OperatorRetry { position: parked.position, last, released_to };
+                retries.insert(Arc::clone(key), retry);
             }
         }
         Ok(())

@@ -15,7 +15,7 @@ use handfast_node_base::{
 };
 use handfast_wire as wire;
 
-use super::{Groups, checks, view};
+use super::{Groups, checks, loss::LossVerdict, view};
 
 impl Groups {
     /// Checks that the node may act, and the name of a group.
@@ -99,6 +99,7 @@ impl Groups {
                 self.0.troubles.forget(name);
                 self.0.backlogs.forget(name);
                 self.0.retries.lock().remove(name);
+                self.0.loss_verdicts.lock().remove(name);
                 self.0.loops.set_stopping(&group, false);
                 Ok(())
             }
@@ -220,6 +221,10 @@ impl Groups {
     ) -> Result<wire::RetriedKeys, Problem> {
         let name = self.admit(name).await?;
         let key = retry.key;
+        if key.as_deref().is_some_and(|key| self.is_lost_key(&name, key)) {
+            let keys = self.give_loss_verdict(&name, LossVerdict::Run, by).await?;
+            return Ok(wire::RetriedKeys { keys });
+        }
         self.note_retry(&name, key.as_deref()).await?;
         match self.ask(&name, Ask::Retry { key: key.as_deref().map(Into::into) }).await? {
             Answer::Resumed { keys } => {
@@ -237,7 +242,10 @@ impl Groups {
     pub async fn skip(&self, name: &str, skip: wire::SkipEvent, by: &str) -> Result<(), Problem> {
         let name = self.admit(name).await?;
         let wire::SkipEvent { key, position, reason } = skip;
-        let why = format!("{by}: {}", needed_reason(reason)?).into();
+        let why: Box<str> = format!("{by}: {}", needed_reason(reason)?).into();
+        if position.is_none() && self.is_lost_key(&name, &key) {
+            return self.give_loss_verdict(&name, LossVerdict::Skip, &why).await.map(drop);
+        }
         match self.ask(&name, Ask::Skip { key: key.into(), position, why }).await? {
             Answer::Skipped => Ok(()),
             other => Err(view::refused(&name, other)),

@@ -37,6 +37,7 @@ use super::{
     bodies::{self, Unreadable},
     checks,
     loops::Loops,
+    loss::LossVerdict,
     parking::Retries,
     subscribed::BrokerProgress,
     troubles::{Activity, Troubles},
@@ -70,6 +71,8 @@ pub(super) struct Shared {
     pub at_brokers: Mutex<BTreeMap<String, BrokerProgress>>,
     pub loops: Loops,
     pub retries: Mutex<Retries>,
+    /// By subscription: the operator's verdict on all messages that may have run before a loss.
+    pub loss_verdicts: Mutex<BTreeMap<String, LossVerdict>>,
     /// Reports that the log was lost or restored. It never suspends the groups, since a group may
     /// deliver an event again.
     hold: Hold,
@@ -104,6 +107,7 @@ impl Groups {
             at_brokers: Mutex::default(),
             loops: Loops::default(),
             retries: Mutex::default(),
+            loss_verdicts: Mutex::default(),
             hold,
             given: Counter::default(),
             leases_over: Counter::default(),

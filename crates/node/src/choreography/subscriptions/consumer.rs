@@ -10,6 +10,7 @@ use handfast_wire::GroupStart;
 use super::{
     given_ids::GivenIds,
     lag,
+    loss::{self, BrokerEvidence},
     message::{Message, is_tombstone},
     notes::StartNote,
     runs::{PATIENCE, Turn},
@@ -64,8 +65,9 @@ async fn consume(
     notes.change(&settings.name, |note| note.is_new = false).await?;
     subscriber.goes_on(SubscriptionPart::Broker);
     let (meter, ids) = (consumer.meter(), GivenIds::new(subscriber, note.given));
+    let evidence = BrokerEvidence::new(subscriber, Arc::clone(&broker), note.read_up_to_ms);
     tokio::select! {
-        failed = read(subscriber, consumer, ids, backoff) => failed,
+        failed = read(subscriber, consumer, ids, evidence, backoff) => failed,
         never = lag::measure(subscriber, meter) => match never {},
     }
 }
@@ -93,6 +95,7 @@ async fn read(
     subscriber: &Arc<Subscriber>,
     mut consumer: Box<dyn Consumer>,
     mut ids: GivenIds<'_>,
+    mut evidence: BrokerEvidence<'_>,
     backoff: &mut Backoff,
 ) -> Result<Infallible, String> {
     let failure = loop {
@@ -101,7 +104,8 @@ async fn read(
             Err(failure) => break failure,
         };
         subscriber.context.ownership.check().await.map_err(|why| why.to_string())?;
-        handle(subscriber, batch, &mut ids).await?;
+        evidence.note_progress().await?;
+        handle(subscriber, batch, &mut ids, &evidence).await?;
         ids.handled().await?;
         if let Err(failure) = consumer.acknowledge().await {
             break failure;
@@ -122,17 +126,24 @@ enum WhyParked {
 }
 
 /// A message as it came and as it was read.
-type Read = (Incoming, Result<Message, String>, Option<WhyParked>);
+struct Received {
+    incoming: Incoming,
+    message: Result<Message, String>,
+    stopped: Option<WhyParked>,
+    /// As [`Turn::may_have_run`].
+    may_have_run: bool,
+}
 
 async fn handle(
     subscriber: &Arc<Subscriber>,
     batch: Vec<Incoming>,
     ids: &mut GivenIds<'_>,
+    evidence: &BrokerEvidence<'_>,
 ) -> Result<(), String> {
     let (tombstones, mut batch): (Vec<_>, Vec<_>) = batch.into_iter().partition(is_tombstone);
     let doubts = ids.give(&mut batch).await?;
     tombstones.iter().for_each(|_| subscriber.count_handled(Handled::Ignored));
-    let mut by_key = BTreeMap::<_, Vec<Read>>::new();
+    let mut by_key = BTreeMap::<_, Vec<Received>>::new();
     let messages: Vec<_> = batch.iter().map(|incoming| subscriber.read(incoming)).collect();
     let seen: Vec<_> = messages.iter().flatten().map(Message::seen).collect();
     let loops = subscriber.groups.loops_in(&seen).await.map_err(|why| why.to_string())?;
@@ -147,7 +158,8 @@ async fn handle(
             cycle.map(WhyParked::Loop).or(doubt.filter(|_| !is_ignored).map(WhyParked::InDoubt));
         let key = subscriber.key_stream(&incoming);
         let key = key.or_else(|| Some(subscriber.order_key(message.as_ref().ok()?)));
-        by_key.entry(key).or_default().push((incoming, message, stopped));
+        let may_have_run = evidence.may_have_run(&incoming);
+        by_key.entry(key).or_default().push(Received { incoming, message, stopped, may_have_run });
     }
     let mut keys = Vec::new();
     for messages in by_key.into_values() {
@@ -159,15 +171,18 @@ async fn handle(
     Ok(())
 }
 
-async fn handle_key(subscriber: Arc<Subscriber>, messages: Vec<Read>) -> Result<(), NotHandled> {
+async fn handle_key(
+    subscriber: Arc<Subscriber>,
+    messages: Vec<Received>,
+) -> Result<(), NotHandled> {
     let subscription = subscriber.name();
-    let key_stream = messages.first().and_then(|(incoming, ..)| subscriber.key_stream(incoming));
-    let turn = Turn { has_key: key_stream.is_some(), ..Turn::default() };
+    let key_stream = messages.first().and_then(|first| subscriber.key_stream(&first.incoming));
     let mut is_behind_held = match &key_stream {
         Some(stream) => subscriber.groups.has_unhandled(subscription, stream).await?,
         None => false,
     };
-    for (incoming, message, stopped) in messages {
+    for Received { incoming, message, stopped, may_have_run } in messages {
+        let turn = Turn { has_key: key_stream.is_some(), may_have_run, ..Turn::default() };
         let is_loop = matches!(stopped, Some(WhyParked::Loop(_)));
         let park = stopped.map(|(WhyParked::Loop(why) | WhyParked::InDoubt(why))| why);
         let failure = match (message, park.clone()) {
@@ -178,11 +193,12 @@ async fn handle_key(subscriber: Arc<Subscriber>, messages: Vec<Read>) -> Result<
                     subscriber.count_handled(handled);
                     continue;
                 }
-                Err(NotHandled::Waits(_)) => None,
+                Err(NotHandled::Waits(_) | NotHandled::MayHaveRun(_)) => None,
                 Err(NotHandled::Failed(why) | NotHandled::NeedsOperator(why)) => Some(why),
                 Err(later) => return Err(later),
             },
         };
+        let park = park.or_else(|| may_have_run.then(loss::held_reason));
         let (stream, is_new) = subscriber.hold(&incoming, park.as_deref()).await?;
         is_behind_held = turn.has_key;
         match failure {

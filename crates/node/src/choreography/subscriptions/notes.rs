@@ -17,6 +17,9 @@ pub(super) struct Note {
     /// It has not subscribed at its broker yet, so the broker is right not to know it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_new: bool,
+    /// It has had all messages that its broker had at this time. Only noted after a loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_up_to_ms: Option<u64>,
 }
 
 /// What `start = "end"` has meant. A broker forgets its consumers when a destination is made again.

@@ -4,7 +4,7 @@
 //! the same room, however many events it has. A message that later ones wait for is never moved.
 
 use handfast_core::group::PARKED_MAX;
-use handfast_node_base::problem::Problem;
+use handfast_node_base::{platform::stored_texts::FailureKind::MayHaveRun, problem::Problem};
 use handfast_wire::StoredEvent;
 
 use super::{held, message::field, subscriber::Subscriber};
@@ -25,7 +25,8 @@ impl Subscriber {
     /// Why a held message must wait for an operator, unless one has had it tried again.
     pub(super) fn why_parked(&self, event: &StoredEvent) -> Option<String> {
         self.settings.broker.as_ref()?;
-        let why = field(&event.metadata, held::PARKED)?;
+        // That doubt ends by itself if the log has the message's run.
+        let why = field(&event.metadata, held::PARKED).filter(|it| MayHaveRun.read(it).is_none())?;
         (self.is_gap(event) || !self.is_retried_by_operator(event)).then_some(why)
     }
 

@@ -37,6 +37,8 @@ pub(super) struct Turn {
     pub has_waited: bool,
     /// As [`OpenRun::own_try`].
     pub own_try: Option<usize>,
+    /// Whether it may have had a run that the log lacks, so that it must begin none.
+    pub may_have_run: bool,
 }
 
 impl From<RunFailure> for NotHandled {
@@ -84,6 +86,7 @@ impl Subscriber {
         };
         let fate = loop {
             match runs.next(&check).await? {
+                NextStep::Begin(gid) if turn.may_have_run => return Err(self.lacks_run(&gid)),
                 NextStep::Begin(gid) => {
                     self.groups.note_run(&gid, saga, &message.id);
                     let begun = timeout(PATIENCE, self.begin(saga, &gid, &input, message)).await;
@@ -186,6 +189,11 @@ impl Subscriber {
                 }
             }
             let run = if is(&problem, &codes::TOO_LATE) { runs.find().await? } else { None };
+            if let Some(run) = &run
+                && runs.pass_erased(run).await?
+            {
+                continue;
+            }
             if !run.is_some_and(|run| matches!(fate(&run, Subscription), Fate::Again(_))) {
                 return Err(match problem.into() {
                     NotHandled::Failed(why) => NotHandled::Failed(format!("{gid}: {why}")),
@@ -215,7 +223,8 @@ fn waits(runs: &RetriedRuns<'_>, obstacle: Obstacle) -> NotHandled {
     NotHandled::Waits(OpenRun { gid: runs.gid(), obstacle, own_try })
 }
 
-/// The version may differ: a message can come again after a new one was applied.
+/// The version may differ: a message can come again after a new one was applied. An erased run has
+/// no input to compare.
 fn is_run_of(run: &wire::TransactionView, saga: &str, input: &Value, sagas: &Definitions) -> bool {
     let Some((name, version)) = run.saga.as_ref().and_then(|it| it.split_once('@')) else {
         return false;
@@ -223,5 +232,5 @@ fn is_run_of(run: &wire::TransactionView, saga: &str, input: &Value, sagas: &Def
     let empty = json!({});
     let stored = run.input.as_ref().unwrap_or(&empty);
     let with_defaults = || sagas.input_with_defaults(name, version.parse().ok()?, &run.gid, input);
-    name == saga && (stored == input || with_defaults().as_ref() == Some(stored))
+    name == saga && (run.erased || stored == input || with_defaults().as_ref() == Some(stored))
 }

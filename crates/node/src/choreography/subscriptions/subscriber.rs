@@ -23,7 +23,7 @@ use super::{
     notes::Notes,
     waits::{OpenRun, Waits},
 };
-use crate::sagas::Definitions;
+use crate::{choreography::retried_runs::LostPeriod, sagas::Definitions};
 
 /// A failure of the node is shown as trouble once the pauses are this long. Most pass before.
 const PAUSE_OF_TROUBLE: Duration = Duration::from_millis(100);
@@ -46,6 +46,7 @@ pub(super) struct Subscriber {
     pub waits: Waits,
     /// The last position of the event store when the node started.
     pub history_to: u64,
+    pub lost_period: LostPeriod,
 }
 
 /// What became of a message that needs nothing more.
@@ -70,6 +71,8 @@ pub(super) enum NotHandled {
     Failed(String),
     /// The message is parked, however many attempts are left.
     NeedsOperator(String),
+    /// Its saga may have run before a loss, so it is parked without an attempt.
+    MayHaveRun(String),
     /// Its run goes on, and the later messages of its key wait. It counts as no attempt.
     Waits(OpenRun),
 }
@@ -88,7 +91,10 @@ impl From<Problem> for NotHandled {
 impl std::fmt::Display for NotHandled {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Later(why) | Self::Failed(why) | Self::NeedsOperator(why) => f.write_str(why),
+            Self::Later(why)
+            | Self::Failed(why)
+            | Self::NeedsOperator(why)
+            | Self::MayHaveRun(why) => f.write_str(why),
             Self::Waits(run) => run.fmt(f),
         }
     }

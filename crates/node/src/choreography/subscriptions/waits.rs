@@ -41,6 +41,8 @@ impl Obstacle {
             && !run.branches.iter().any(|it| it.waiting.is_none() && works(it.state));
         match run.state {
             State::Committed | State::Aborted => None,
+            // It has finished, even if it is mixed.
+            _ if run.erased => None,
             _ if run.stuck => Some(Self::Stuck),
             _ => (!rests).then_some(Self::Running),
         }

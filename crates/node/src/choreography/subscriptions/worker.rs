@@ -8,7 +8,7 @@ use handfast_node_base::{
     platform::backoff::Backoff,
 };
 use handfast_node_coordinator::next_try::TryStarter::Subscription;
-use handfast_node_features::events::groups::SubscriptionPart;
+use handfast_node_features::events::groups::{LossVerdict, SubscriptionPart};
 use handfast_wire::{StoredEvent, TakenEvent};
 
 use super::{
@@ -81,14 +81,20 @@ async fn handle_key(
     for TakenEvent { key, event, tries } in events {
         let position = event.position;
         let awaited = subscriber.waits.end(&key, position);
+        let may_have_run = subscriber.may_have_run(&event);
+        let verdict = match may_have_run {
+            true => subscriber.groups.loss_verdict(subscriber.name(), &key, position),
+            false => None,
+        };
         let turn = Turn {
             has_key: subscriber.settings.broker.is_none() || subscriber.is_key_stream(&key),
             has_waited: awaited.is_some(),
             own_try: awaited.and_then(|run| run.own_try),
+            may_have_run: may_have_run && verdict != Some(LossVerdict::Run),
         };
         let is_last = tries + 1 >= subscriber.settings.attempts || subscriber.is_overflow(&event);
         let parked = subscriber.why_parked(&event);
-        let was_tried = parked.is_none();
+        let mut was_tried = parked.is_none();
         let held = subscriber.settings.broker.is_some().then(|| event.clone());
         let result = match parked {
             Some(why) => Err(NotHandled::NeedsOperator(why)),
@@ -99,6 +105,17 @@ async fn handle_key(
                 subscriber.count_handled(handled);
                 done.push(position);
                 continue;
+            }
+            Err(NotHandled::MayHaveRun(_)) if verdict == Some(LossVerdict::Skip) => {
+                let subscription = subscriber.name();
+                tracing::warn!(subscription, key, position, "a message is skipped after a loss");
+                subscriber.count_handled(Handled::Ignored);
+                done.push(position);
+                continue;
+            }
+            Err(NotHandled::MayHaveRun(why)) => {
+                was_tried = false;
+                (why, true)
             }
             Err(NotHandled::NeedsOperator(why)) => (why, true),
             Err(NotHandled::Failed(why)) => (why, false),
