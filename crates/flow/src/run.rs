@@ -113,6 +113,17 @@ impl Run {
         self.standing
     }
 
+    /// The deadline for which its action was made, in milliseconds since 1970. Later events do not
+    /// change it.
+    #[doc(hidden)]
+    pub fn action_due_at_ms(&self) -> Option<u64> {
+        let reason = &self.duty.as_ref()?.reason;
+        let is_cause = |it: &&Event| it.id == reason.causationid && it.kind == reason.after;
+        let cause = self.events.iter().find(is_cause)?;
+        let expectation = self.rules.as_ref()?.definition().expect.get(&cause.kind)?;
+        Some(cause.at_ms.saturating_add(expectation.within_ms?))
+    }
+
     /// `None` without a start event.
     pub(crate) fn judged(&self, passed_ms: Option<u64>) -> Option<Judged<'_>> {
         Judged::of(self.rules.as_ref()?, self.events.iter(), passed_ms)

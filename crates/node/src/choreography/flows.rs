@@ -6,6 +6,7 @@
 mod action;
 mod definitions;
 mod follower;
+mod held;
 mod inputs;
 mod machine;
 mod open;

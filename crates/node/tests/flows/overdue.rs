@@ -8,7 +8,7 @@ use handfast_storage::{Directory, Storage as _, StoreName};
 use handfast_wire::{self as wire, ConcernKind, FlowState};
 use serde_json::{Value, json};
 
-use super::{World, from, order, until};
+use super::{World, code, from, order, until};
 
 /// The order flow with an action. A payment that is not stored with its order is late.
 fn acting(on_overdue: Value) -> Value {
@@ -180,10 +180,10 @@ async fn a_prepared_append_holds_deadlines_back() {
 }
 
 #[tokio::test]
-async fn after_a_loss_no_run_becomes_overdue_until_an_operator_resumes() {
+async fn after_a_loss_runs_wait_for_the_resume_and_old_actions_for_an_operator() {
     let mut world = World::with(&publishing("OrderCancelled")).await;
     let lose = |dir: &Path| {
-        store_aside(dir, [("o".into(), "OrderCreated")].into_iter());
+        store_aside(dir, ["o", "p"].map(|order| (order.into(), "OrderCreated")).into_iter());
         std::fs::write(dir.join("flow-runs/accept-loss"), "").unwrap();
     };
     world.restart_after(lose).await;
@@ -197,6 +197,18 @@ async fn after_a_loss_no_run_becomes_overdue_until_an_operator_resumes() {
         assert_eq!(world.now("o").await.state, FlowState::Running);
     }
     world.node.losses().resume(from(json!({ "reason": "checked" })), "test").await.unwrap();
+    // Their deadlines are older than the retention of transactions.
+    for order in ["o", "p"] {
+        let action = world.run(order, has_action("failing")).await.action.unwrap();
+        assert!(action.error.unwrap().contains("may have run"));
+    }
+    assert!(world.settled().await.trouble.unwrap().contains("is held"));
+    let flows = world.node.flows();
+    flows.skip_actions("order", Some("p"), "test").await.unwrap();
+    assert_eq!(code(flows.retry_actions("order", Some("p"), "test").await), "wrong_state");
+    flows.retry_actions("order", None, "test").await.unwrap();
     world.run("o", |run| run.state == FlowState::Compensated).await;
+    world.run("p", has_action("done")).await;
+    assert_eq!(world.transactions().await, 1);
     until(async || world.settled().await.trouble.is_none().then_some(())).await;
 }

@@ -6,6 +6,7 @@ use axum::{
     http::{Method, StatusCode},
 };
 use handfast_client::wire;
+use handfast_node::flows::Flows;
 
 use crate::{
     api::{
@@ -20,7 +21,8 @@ use crate::{
             Scope,
         },
         body::{self, Json},
-        door::Routes,
+        codes,
+        door::{Access, Routes},
         path_param::PathParam,
         query_params::{NoQuery, QueryParams},
     },
@@ -28,19 +30,33 @@ use crate::{
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
+    const TO_ACTIONS: Access = Access::Verb(&[("retry", Operate), ("skip", Operate)]);
     Routes::default()
         .scoped(Method::GET, "/v1/flows", Read, list)
         .scoped(Method::GET, "/v1/flows/{name}", Read, show)
         .scoped(Method::PUT, "/v1/flows/{name}", Operate, apply)
         .scoped(Method::DELETE, "/v1/flows/{name}", Operate, delete)
+        .scoped(Method::POST, "/v1/flows/{name}", TO_ACTIONS, tell_flow)
         .scoped(Method::GET, "/v1/flows/{name}/runs", Read, list_runs)
         .scoped(Method::GET, "/v1/flows/{name}/runs/{correlationid}", Read, show_run)
+        .scoped(Method::POST, "/v1/flows/{name}/runs/{correlationid}", TO_ACTIONS, tell_run)
 }
 
 /// The part of the OpenAPI document for this feature.
 #[cfg(feature = "openapi")]
 #[derive(utoipa::OpenApi)]
-#[openapi(paths(apply, list, show, delete, list_runs, show_run))]
+#[openapi(paths(
+    apply,
+    list,
+    show,
+    delete,
+    retry_all,
+    skip_all,
+    list_runs,
+    show_run,
+    retry_one,
+    skip_one
+))]
 pub(crate) struct Document;
 
 /// Stores a flow, and follows it.
@@ -154,4 +170,100 @@ async fn show_run(
     _: NoQuery,
 ) -> Result<Json<wire::FlowRun>, Problem> {
     Ok(Json(api.flows().within(&scope).show_run(&name, &correlationid).await?))
+}
+
+/// Passes `POST /v1/flows/{name}:verb` to the handler of the verb.
+async fn tell_flow(
+    State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
+    Extension(Caller(by)): Extension<Caller>,
+    PathParam(name_and_verb): PathParam,
+    _: NoQuery,
+) -> Result<StatusCode, Problem> {
+    let flows = api.flows().within(&scope);
+    match name_and_verb.rsplit_once(':') {
+        Some((name, "retry")) => retry_all(&flows, name, &by).await?,
+        Some((name, "skip")) => skip_all(&flows, name, &by).await?,
+        _ => return Err(no_such_verb()),
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Passes `POST /v1/flows/{name}/runs/{correlationid}:verb` to the handler of the verb.
+async fn tell_run(
+    State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
+    Extension(Caller(by)): Extension<Caller>,
+    PathParam((name, run_and_verb)): PathParam<(String, String)>,
+    _: NoQuery,
+) -> Result<StatusCode, Problem> {
+    let flows = api.flows().within(&scope);
+    match run_and_verb.rsplit_once(':') {
+        Some((run, "retry")) => retry_one(&flows, &name, run, &by).await?,
+        Some((run, "skip")) => skip_one(&flows, &name, run, &by).await?,
+        _ => return Err(no_such_verb()),
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn no_such_verb() -> Problem {
+    Problem::new(&codes::NO_SUCH_ROUTE, "a flow and its runs accept `:retry` or `:skip`")
+}
+
+/// Lets all actions of a flow begin that are held because they may have run before a loss.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/flows/{name}:retry", tag = "flows",
+    operation_id = "retry_flow_actions",
+    params(("name" = String, Path, description = "The flow's name.")),
+    responses((status = 204, description = "The actions may begin."))
+))]
+async fn retry_all(flows: &Flows, name: &str, by: &str) -> Result<(), Problem> {
+    flows.retry_actions(name, None, by).await
+}
+
+/// Drops all actions of a flow that are held because they may have run before a loss.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/flows/{name}:skip", tag = "flows",
+    operation_id = "skip_flow_actions",
+    params(("name" = String, Path, description = "The flow's name.")),
+    responses((status = 204, description = "The actions will not begin."))
+))]
+async fn skip_all(flows: &Flows, name: &str, by: &str) -> Result<(), Problem> {
+    flows.skip_actions(name, None, by).await
+}
+
+/// Lets the held action of a run begin.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/flows/{name}/runs/{correlationid}:retry", tag = "flows",
+    operation_id = "retry_flow_action",
+    params(
+        ("name" = String, Path, description = "The flow's name."),
+        ("correlationid" = String, Path, description = "The correlation id, percent-encoded."),
+    ),
+    responses(
+        (status = 204, description = "The action may begin."),
+        (status = 409, description = "The run has no action that is held.",
+            body = wire::Problem, content_type = "application/problem+json"),
+    )
+))]
+async fn retry_one(flows: &Flows, name: &str, run: &str, by: &str) -> Result<(), Problem> {
+    flows.retry_actions(name, Some(run), by).await
+}
+
+/// Drops the held action of a run.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/flows/{name}/runs/{correlationid}:skip", tag = "flows",
+    operation_id = "skip_flow_action",
+    params(
+        ("name" = String, Path, description = "The flow's name."),
+        ("correlationid" = String, Path, description = "The correlation id, percent-encoded."),
+    ),
+    responses(
+        (status = 204, description = "The action will not begin."),
+        (status = 409, description = "The run has no action that is held.",
+            body = wire::Problem, content_type = "application/problem+json"),
+    )
+))]
+async fn skip_one(flows: &Flows, name: &str, run: &str, by: &str) -> Result<(), Problem> {
+    flows.skip_actions(name, Some(run), by).await
 }

@@ -47,7 +47,7 @@ fn facts(run: &FlowRun, now_ms: u64) -> Vec<(&'static str, String)> {
     if let Some(FlowAction { gid, state, error }) = &run.action {
         // `done` says only that the transaction has begun: it may still run, or have aborted.
         facts.push(match (error, state.as_str()) {
-            (Some(error), _) => ("ACTION", format!("cannot begin, and is tried again: {error}")),
+            (Some(error), _) => ("ACTION", format!("cannot begin: {error}")),
             (None, "done") => ("Action", format!("has begun: handfast tx show {gid}")),
             (None, _) => ("Action", format!("{state}, as transaction {gid}")),
         });

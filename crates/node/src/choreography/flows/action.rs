@@ -42,7 +42,7 @@ pub(super) fn delivery(on_overdue: &OnOverdue) -> Option<wire::Branch> {
 enum Tried {
     /// No transaction may follow.
     Done,
-    /// Nothing is overdue now. It is tried again when the run changes.
+    /// Nothing is overdue now, or the action is held. It is tried again when the run changes.
     Postponed,
 }
 
@@ -61,7 +61,10 @@ impl Flows {
             flows.count(&flow, if error.is_some() { "action_failed" } else { "action_done" });
             let mut state = flow.state.lock();
             match &error {
-                None => drop(state.failing.remove(&run)),
+                None => {
+                    state.failing.remove(&run);
+                    state.released.remove(&run);
+                }
                 Some(why) => {
                     if state.failing.insert(Arc::clone(&run), why.clone()).as_ref() != Some(why) {
                         let (flow, gid) = (&flow.name, state.stored.gid(&action.gid));
@@ -94,7 +97,7 @@ impl Flows {
         loop {
             match runs.next(|_, _| Ok(())).await.map_err(line)? {
                 NextStep::Begin(gid) => {
-                    match self.unless_overdue(flow, run, action).await.map_err(line)? {
+                    match self.unless_due(flow, run, action).await.map_err(line)? {
                         Some(tried) => return Ok(tried),
                         None => self.begin(action, gid).await?,
                     }
@@ -124,8 +127,9 @@ impl Flows {
         }
     }
 
-    /// Waits until the run has all events that are stored. `None` if something is still overdue.
-    async fn unless_overdue(
+    /// Waits until the run has all events that are stored. `None` if something is still overdue,
+    /// and the action needs no operator.
+    async fn unless_due(
         &self,
         flow: &Arc<Followed>,
         run: &Arc<str>,
@@ -136,18 +140,24 @@ impl Flows {
             backoff.wait().await;
         }
         let (flow, run, action) = (Arc::clone(flow), Arc::clone(run), Box::new(action.clone()));
+        let lost_period = self.runs().lost_period;
         // On the runs' thread, so that no change of the run comes between the look and the note.
         let look = move |partition: &mut Partition<RunOrPosition>| {
             let open = partition.look(&run)?.filter(|(saved, _)| saved.run.standing().is_open());
-            let Some(view) = open.and_then(|(saved, _)| saved.run.view()) else {
-                return Ok(Some(Tried::Done));
-            };
-            if view.expected.iter().any(|expected| expected.overdue) {
+            let Some((saved, _)) = open else { return Ok(Some(Tried::Done)) };
+            let Some(view) = saved.run.view() else { return Ok(Some(Tried::Done)) };
+            let is_overdue = view.expected.iter().any(|expected| expected.overdue);
+            let may_have_run = lost_period.covers(saved.run.action_due_at_ms().unwrap_or(0));
+            let mut state = flow.state.lock();
+            if is_overdue && (!may_have_run || state.released.contains(&run)) {
                 return Ok(None);
             }
-            let mut state = flow.state.lock();
             state.failing.remove(&run);
-            state.postponed.insert(run, action);
+            if is_overdue {
+                state.held.insert(run, action);
+            } else {
+                state.postponed.insert(run, action);
+            }
             Ok(Some(Tried::Postponed))
         };
         self.runs().machines.visit(look).await?.map_err(unread)
@@ -186,7 +196,7 @@ impl Flows {
             Ok(Some(last)) => last,
             Ok(None) if action.state == "done" => {
                 let why = "no transaction has this gid: the run ended before the action could \
-                           begin, or the transaction is forgotten";
+                           begin, an operator skipped the action, or the transaction is forgotten";
                 action.error = Some(why.into());
                 return;
             }

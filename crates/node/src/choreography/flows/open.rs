@@ -45,6 +45,10 @@ pub(super) struct State {
     pub failing: BTreeMap<Arc<str>, String>,
     /// The actions of runs that were no longer overdue when these could begin.
     pub postponed: BTreeMap<Arc<str>, Box<Action>>,
+    /// The actions that wait for an operator, because they may have run before a loss.
+    pub held: BTreeMap<Arc<str>, Box<Action>>,
+    /// The runs whose held action an operator has retried, until that is done.
+    pub released: BTreeSet<Arc<str>>,
 }
 
 impl Followed {
@@ -64,6 +68,8 @@ impl Followed {
                 due: BTreeSet::new(),
                 failing: BTreeMap::new(),
                 postponed: BTreeMap::new(),
+                held: BTreeMap::new(),
+                released: BTreeSet::new(),
             }),
             actions: Semaphore::new(ACTIONS_MAX),
             ended,

@@ -19,10 +19,11 @@ use handfast_wire::{self as wire, FlowState};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Flows,
+    Flows, held,
     machine::{Input, RunOrPosition},
     open::{self, Followed},
 };
+use crate::choreography::retried_runs::LostPeriod;
 
 /// The default and the largest length of a list.
 const LIMIT: usize = 100;
@@ -39,6 +40,7 @@ pub(super) struct Runs {
     pub machines: Machines<RunOrPosition, ()>,
     pub reader: Arc<dyn LogReader>,
     pub hold: Hold,
+    pub lost_period: LostPeriod,
     /// Cancelled when all open runs are counted.
     pub loaded: CancellationToken,
     scans: Scans,
@@ -53,6 +55,7 @@ impl Flows {
         let (context, retention) = (&self.0.context, self.0.retention);
         let mut log = context.storage.take_log(LogName::Flows)?;
         let hold = Hold::of(&*context.storage, LogName::Flows, &*log, retention)?;
+        let lost_period = LostPeriod::new(&self.0.transactions, &hold, retention);
         let reader = log.reader();
         let is_position = |stream: &Arc<str>| open::flow_of(stream).1 == &**stream;
         let (positions, open): (Vec<_>, _) = log.open_streams()?.into_iter().partition(is_position);
@@ -66,7 +69,7 @@ impl Flows {
             }
         }
         let (loaded, scans) = Default::default();
-        let runs = Runs { machines, reader, hold, loaded, scans };
+        let runs = Runs { machines, reader, hold, lost_period, loaded, scans };
         let (runs, flows) = (self.0.runs.get_or_init(|| runs), self.clone());
         let on_effects = move |_: &mut _, effects| flows.dispatch(effects);
         runs.machines.start(recovered, retention, on_effects, Input::request);
@@ -99,7 +102,9 @@ impl Flows {
     fn changed(&self, flow: &Arc<Followed>, run: &Arc<str>, from: Standing, to: Standing) {
         flow.state.lock().change(run, from, to);
         let postponed = flow.state.lock().postponed.remove(run);
-        if let Some(action) = postponed {
+        // The run may have ended, and then needs no operator.
+        let held = flow.state.lock().held.remove(run);
+        if let Some(action) = postponed.or(held) {
             self.act(Arc::clone(flow), Arc::clone(run), action);
         }
         // A run that is loaded comes from no state, as a new one does.
@@ -190,6 +195,7 @@ impl Flows {
         let flow = self.find(name)?;
         let stream = flow.stream(correlationid);
         let is_postponed = flow.state.lock().postponed.contains_key(&stream);
+        let is_held = flow.state.lock().held.contains_key(&stream);
         let found = self.runs().machines.visit(move |partition| partition.look(&stream)).await?;
         let mut run =
             found.map_err(unread)?.and_then(|(saved, _)| saved.run.view()).ok_or_else(|| {
@@ -199,6 +205,8 @@ impl Flows {
         if let Some(action) = &mut run.action {
             if is_postponed {
                 (action.state, action.error) = ("pending".into(), None);
+            } else if is_held {
+                (action.state, action.error) = ("failing".into(), Some(held::WHY.into()));
             }
             action.gid = flow.state.lock().stored.gid(&action.gid);
             self.add_last_try(action).await;

@@ -11,7 +11,7 @@ use prometheus_client::{
 };
 
 use super::{
-    Flows,
+    Flows, held,
     open::{Followed, State, correlationid},
 };
 
@@ -79,6 +79,11 @@ impl Flows {
 
     fn trouble(&self, state: &State) -> Option<String> {
         self.blocker(state).or_else(|| {
+            if let Some(run) = state.held.keys().next() {
+                let (first, count) = (correlationid(run), state.held.len());
+                let why = held::WHY;
+                return Some(format!("the action for {first:?} is held ({count} in all): {why}"));
+            }
             let (run, why) = state.failing.first_key_value()?;
             Some(format!("the action for {:?} fails: {why}", correlationid(run)))
         })
@@ -100,7 +105,7 @@ impl Flows {
                 ..wire::Concern::new(kind, error, count as u64)
             };
             if let Some(why) = self.trouble(&state) {
-                let failing = examples(state.failing.keys());
+                let failing = examples(state.held.keys().chain(state.failing.keys()));
                 let blocked = concern(ConcernKind::FlowBlocked, &why, 1, failing);
                 concerns.push(wire::Concern {
                     action_fails: self.blocker(&state).is_none(),
