@@ -66,7 +66,7 @@ pub use settings::{Settings, TlsMode, open, open_as};
 pub use sharing::Sharing;
 #[doc(hidden)]
 pub use sql::token as sql_token;
-pub use step::{IsOpen, SqlStep};
+pub use step::{EndedStep, IsOpen, SqlStep};
 pub use trial::try_branch;
 
 /// A future that an adapter returns; boxed, so that adapters of all kinds fit one map.
@@ -282,6 +282,12 @@ pub trait Participant: Send + Sync {
     /// system has lost.
     fn marks(&self, branches: Vec<(BranchId, Proof)>) -> Asked<'_, Vec<Mark>> {
         Box::pin(async move { Ok(vec![Mark::Unknown; branches.len()]) })
+    }
+
+    /// As [`Participant::marks`]: whether each step has its effect in the data as they are now.
+    #[doc(hidden)]
+    fn step_marks(&self, steps: Vec<EndedStep>) -> Asked<'_, Vec<Mark>> {
+        Box::pin(async move { Ok(vec![Mark::Unknown; steps.len()]) })
     }
 
     /// Lets a committed branch that this system has lost be [held](Participant::hold) once more,

@@ -165,6 +165,10 @@ impl Participant for Postgres {
         Box::pin(crate::step::run(self, step))
     }
 
+    fn step_marks(&self, steps: Vec<crate::EndedStep>) -> Asked<'_, Vec<Mark>> {
+        Box::pin(crate::step::compare(self, steps))
+    }
+
     fn prune_steps(&self, is_open: IsOpen) -> Asked<'_, ()> {
         Box::pin(async {
             crate::step::prune(self, is_open).await.map_err(|why| Unreachable(why.message))

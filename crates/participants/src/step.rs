@@ -7,6 +7,7 @@
 //! A repeat fails at its mark. Edited statements may fail even before it. So no refusal is passed
 //! on until the marks have been read: they alone say what has happened.
 
+mod compare;
 mod marks;
 mod prune;
 
@@ -21,8 +22,10 @@ use handfast_core::{
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
+pub use self::compare::EndedStep;
 use self::marks::{DO, Found, Marks, OUTPUT, UNDO};
 pub(crate) use self::{
+    compare::compare,
     marks::{Dialect, SUFFIX},
     prune::prune,
 };
@@ -88,6 +91,9 @@ pub(crate) trait Database {
     const DIALECT: &'static Dialect;
 
     fn steps(&self) -> &Steps;
+
+    /// The name of the marker table, quoted.
+    fn marker_table(&self) -> String;
 
     /// The full name of the table of steps, if it is there or is to be made.
     async fn find_table(&self, make: bool) -> Result<Option<String>, Refusal>;

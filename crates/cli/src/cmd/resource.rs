@@ -156,7 +156,8 @@ fn differing(name: &str, all: &Reconciled) -> String {
         true => "Nothing was recorded.",
         false => {
             "They are mixed now. `handfast tx rerun --state mixed --resource NAME --reason …` runs \
-             again what is lost."
+             again what is lost. Repair a SQL step by hand; its run is mixed only once it is \
+             decided."
         }
     }
 }

@@ -6,9 +6,10 @@
 //! at the old server. Each branch left a mark with its work, so where the mark is missing, the work
 //! is missing. The node looks for missing marks at its start and after every change of the server.
 //! It starts with the newest transaction and goes back until nothing is missing on a page, because
-//! a loss always affects the newest ones.
+//! a loss always affects the newest ones. [`steps`] does the same for SQL steps and deliveries.
 
 pub(super) mod shares;
+mod steps;
 #[cfg(test)]
 mod tests;
 
@@ -16,7 +17,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use handfast_core::{
     id::{BranchId, RunId},
-    transaction::{Index, Input, Known, Live, Saved},
+    transaction::{Index, Input, ItemIndex, Known, Live, Saved},
     vote::Proof,
 };
 use handfast_log::{ListQuery, LogError, LogReader, Position};
@@ -26,7 +27,11 @@ use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
-use self::shares::ServerChanged;
+pub(super) use self::steps::compare_followed;
+use self::{
+    shares::ServerChanged,
+    steps::{FollowedRuns, RecordedStep},
+};
 use super::Recovery;
 use crate::{
     model::{Rejected, replay},
@@ -35,9 +40,11 @@ use crate::{
 
 /// Most transactions on a page.
 const PAGE: usize = 500;
-/// A comparison ends after so many pages in a row without a branch that has prepared. A database
-/// that only takes SQL steps would otherwise have the whole log read at each start.
+/// A comparison ends after so many pages in a row without a branch to compare. The whole log would
+/// otherwise be read at each start.
 const EMPTY_PAGES_MAX: usize = 100;
+/// The state in the log of a run that only waits, and is not decided.
+const WAITING: &str = "running-waiting";
 /// Most time for a database to look up the marks of a page.
 const WITHIN: Duration = Duration::from_secs(30);
 /// How long a change of the server may go unnoticed. What was committed in that time is at the new
@@ -51,6 +58,7 @@ pub(crate) struct Servers {
     /// When this process started, in ms since 1970.
     started_at_ms: u64,
     all: Mutex<BTreeMap<String, Server>>,
+    followed: FollowedRuns,
 }
 
 #[derive(Default)]
@@ -67,7 +75,12 @@ struct Server {
 
 impl Servers {
     pub(crate) fn new() -> Self {
-        Self { started_at_ms: now_ms(), all: Mutex::default() }
+        Self { started_at_ms: now_ms(), all: Mutex::default(), followed: FollowedRuns::default() }
+    }
+
+    /// Whether runs have lost a step at this resource, and are not mixed yet.
+    pub(super) fn follows_runs(&self, resource: &str) -> bool {
+        self.followed.has_any(resource)
     }
 
     /// Notes that a server answers. If it is another one than before, and its data is not being
@@ -177,6 +190,8 @@ struct PageQuery {
     since_ms: u64,
     /// Differences are not recorded.
     is_dry: bool,
+    /// The resource takes SQL steps, which open transactions may have lost too.
+    has_steps: bool,
 }
 
 /// The result of comparing one page of transactions with their marks.
@@ -209,6 +224,9 @@ struct Difference {
     run: RunId,
     branch: Index,
     committed: bool,
+    /// The first items that differ, if the branch has a list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    items: Vec<ItemIndex>,
 }
 
 /// A transaction of a page.
@@ -217,6 +235,9 @@ struct LoggedTransaction {
     at_ms: u64,
     /// The recorded state; `None` if only memory knows the progress of the branches.
     saved: Option<Saved>,
+    /// It waits before its decision, so only steps can have ended.
+    is_waiting: bool,
+    steps: Vec<RecordedStep>,
 }
 
 impl Recovery {
@@ -235,6 +256,7 @@ impl Recovery {
             before: before.transpose()?,
             since_ms: wanted.since_ms.unwrap_or_default(),
             is_dry: wanted.dry_run,
+            ..PageQuery::default()
         };
         let ComparedPage { found, asked, untold, next, .. } = compare(self, found, &query).await?;
         let next = next.map(|position| position.to_string());
@@ -251,15 +273,17 @@ async fn compare(
 ) -> Result<ComparedPage, Rejected> {
     let node = Arc::clone(recovery);
     let name = resource.name.clone();
-    let wanted = query.clone();
+    let wanted = PageQuery { has_steps: resource.can.takes_sql_steps, ..query.clone() };
     let read = recovery
         .runs
         .read(move |reader| read_page(reader, &name, &wanted, || node.role.is_stopping()));
-    let (lines, next) = read.await?;
+    let (mut lines, next) = read.await?;
     if recovery.role.is_stopping() {
         return Err(Rejected::Stopping);
     }
     let changed_ms = lines.iter().map(|line| line.at_ms).collect();
+    let recorded: Vec<_> = lines.iter_mut().flat_map(|it| std::mem::take(&mut it.steps)).collect();
+    lines.retain(|line| !line.is_waiting);
     let ended = ended(recovery, &resource.name, lines).await?;
     let asked = ended.iter().map(|one| {
         let (cluster, run, index) = (recovery.runs.cluster().clone(), one.run, one.branch);
@@ -284,7 +308,7 @@ async fn compare(
             continue;
         }
         let (gid, run, branch) = (one.gid.clone(), one.run, one.branch);
-        differences.push(Difference { gid, run, branch, committed });
+        differences.push(Difference { gid, run, branch, committed, items: Vec::new() });
         found.push(wire::Differing {
             gid: one.gid.clone(),
             branch: one.name.clone(),
@@ -295,7 +319,11 @@ async fn compare(
     if !query.is_dry && !found.is_empty() {
         shares::tell(recovery, differences).await?;
     }
-    Ok(ComparedPage { asked: marks.len() as u64, untold, found, changed_ms, next })
+    let of_steps = steps::compare(recovery, resource, &recorded, query.is_dry).await?;
+    steps::tell_of_open_runs(resource, &of_steps.open);
+    found.extend(of_steps.found);
+    let asked = (marks.len() + recorded.len()) as u64;
+    Ok(ComparedPage { asked, untold: untold + of_steps.untold, found, changed_ms, next })
 }
 
 /// A database that was restored without its marker table, or to a time before that, proves no loss.
@@ -319,14 +347,16 @@ fn warn_of_unproved_commits(resource: &Resource, ended: &[FinishedBranch], marks
 /// Sends the differences to their machines. Returns when the partition has taken them, so that a
 /// list of mixed transactions shows them.
 async fn record(recovery: &Recovery, differences: &[Difference]) -> Result<(), Rejected> {
-    for Difference { gid, run, branch, committed } in differences.iter().cloned() {
+    for Difference { gid, run, branch, committed, items } in differences.iter().cloned() {
         let detail = match committed {
             true => "its mark is in the database's data",
             false => "its mark is missing: the database's data are without it",
         };
-        recovery
-            .runs
-            .send(&gid.into(), Input::Seen { run, branch, committed, detail: detail.into() });
+        let detail = match items.is_empty() {
+            true => detail.to_owned(),
+            false => format!("for items such as {items:?}, {detail}"),
+        };
+        recovery.runs.send(&gid.into(), Input::Seen { run, branch, committed, detail });
     }
     recovery.runs.ask(|_| ()).await
 }
@@ -344,13 +374,25 @@ fn read_page(
     let page = reader.list(&wanted)?;
     let is_last = page.lines.last().is_some_and(|line| line.changed_at_ms < query.since_ms);
     let lines = page.lines.into_iter().filter(|line| line.changed_at_ms >= query.since_ms);
-    // No branch has ended before the decision, and a million runs may wait for theirs.
-    let lines = lines.filter(|line| !["running-waiting", Known::QUEUED].contains(&&*line.state));
+    // Only steps end before the decision, and a million runs may wait for theirs.
+    let lines = lines.filter(|line| line.state != Known::QUEUED);
+    let lines = lines.filter(|line| query.has_steps || line.state != WAITING);
     let line = |line: handfast_log::Line| {
+        let is_read = !line.open || query.has_steps;
         // A damaged transaction is left out; the others are compared all the same.
-        let read = || replay(&reader.stream(&line.name).ok()?);
-        let saved = if line.open { None } else { read() };
-        LoggedTransaction { gid: line.name, at_ms: line.changed_at_ms, saved }
+        let entries = if is_read { reader.stream(&line.name).ok() } else { None };
+        let saved = entries.as_deref().and_then(replay);
+        let steps = match (&saved, &entries) {
+            (Some(saved), Some(entries)) => steps::recorded(&line.name, saved, entries, resource),
+            _ => Vec::new(),
+        };
+        LoggedTransaction {
+            saved: saved.filter(|_| !line.open),
+            is_waiting: line.state == WAITING,
+            at_ms: line.changed_at_ms,
+            gid: line.name,
+            steps,
+        }
     };
     let lines = lines.take_while(|_| !is_stopping());
     Ok((lines.map(line).collect(), page.next.filter(|_| !is_last)))

@@ -40,6 +40,9 @@ pub(super) async fn after_scan(
     if let Some(changed) = changed {
         tasks.spawn(reconcile::after_change(Arc::clone(recovery), changed));
     }
+    if recovery.servers.follows_runs(&resource.name) {
+        tasks.spawn(reconcile::compare_followed(Arc::clone(recovery), Arc::clone(resource)));
+    }
     if is_check_due {
         let recovery = Arc::clone(recovery);
         let resource = Arc::clone(resource);

@@ -33,6 +33,7 @@ impl Database for Mysql {
         unless_there: "ON DUPLICATE KEY UPDATE op = op",
         session: "CONNECTION_ID()",
         now_s: "UNIX_TIMESTAMP()",
+        at_s: "UNIX_TIMESTAMP(at)",
         behind: |ended_s, branch| {
             format!("(ended_s > {ended_s} OR (ended_s = {ended_s} AND branch > '{branch}'))")
         },
@@ -40,6 +41,10 @@ impl Database for Mysql {
 
     fn steps(&self) -> &Steps {
         &self.steps
+    }
+
+    fn marker_table(&self) -> String {
+        self.marker.name.clone()
     }
 
     async fn find_table(&self, make: bool) -> Result<Option<String>, Refusal> {

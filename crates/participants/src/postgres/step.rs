@@ -28,11 +28,16 @@ impl Database for Postgres {
         unless_there: "ON CONFLICT (branch, op) DO NOTHING",
         session: "pg_backend_pid()",
         now_s: "extract(epoch FROM now())::bigint",
+        at_s: "extract(epoch FROM at)::bigint",
         behind: |ended_s, branch| format!("(ended_s, branch) > ({ended_s}, '{branch}')"),
     };
 
     fn steps(&self) -> &Steps {
         &self.steps
+    }
+
+    fn marker_table(&self) -> String {
+        self.pool.shared.marks.quoted()
     }
 
     async fn find_table(&self, make: bool) -> Result<Option<String>, Refusal> {

@@ -35,6 +35,8 @@ pub(crate) struct Dialect {
     pub(crate) session: &'static str,
     /// The server's time, in seconds since 1970.
     pub(crate) now_s: &'static str,
+    /// The column `at` of the marker table, in seconds since 1970.
+    pub(crate) at_s: &'static str,
     /// The condition for rows behind this `ended_s` and branch, in a form that uses the index.
     pub(crate) behind: fn(i64, &str) -> String,
 }

@@ -232,3 +232,42 @@ async fn a_step_that_an_operator_did_by_hand_does_not_pass_for_undone() {
     let shown = shows(&world, "t", is_over).await;
     assert!(shown["branches"][1]["last_answer"].as_str().unwrap().contains("mark"), "{shown}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_or_undo_that_the_database_has_lost_makes_its_run_mixed() {
+    for variable in BOTH {
+        let Some((world, database, _service)) = over(variable).await else { return };
+        let branches = json!([add(&database, "debit", -5), wait("go", json!({ "signal": "go" }))]);
+        for gid in ["kept", "done", "undone", "open"] {
+            expect(&begin(&world, gid, branches.clone()).await, 202, "");
+        }
+        let commit = async |gid: &str| {
+            tell(&world, gid, "signal", json!({ "name": "go" })).await;
+            shows(&world, gid, |shown| shown["outcome"] == "committed").await;
+        };
+        commit("kept").await;
+        commit("done").await;
+        tell(&world, "undone", "abort", json!({})).await;
+        ended(&world, "undone", "aborted").await;
+        for (gid, op) in [("done", "do"), ("undone", "undo"), ("open", "do")] {
+            let shown = world.get(&format!("/v1/transactions/{gid}")).await.body;
+            let id = shown["branches"][0]["id"].as_str().unwrap();
+            let row = format!("branch = '{id}' AND op = '{op}'");
+            database.run(&format!("DELETE FROM handfast_marker_steps WHERE {row}")).await;
+        }
+        let reconcile = async || world.post("/v1/resources/db:reconcile", "{}").await.body;
+        let compared = reconcile().await;
+        let found = compared["found"].as_array().unwrap();
+        let has = |gid: &str| found.iter().any(|one| one["gid"] == gid);
+        assert!(has("open") && !has("kept"), "{compared}");
+        commit("open").await;
+        reconcile().await;
+        for gid in ["done", "undone", "open"] {
+            ended(&world, gid, "mixed").await;
+        }
+        expect(&tell(&world, "done", "rerun", json!({ "reason": "r" })).await, 409, "wrong_state");
+        let done = json!({ "branch": "debit", "outcome": "committed", "reason": "done by hand" });
+        expect(&tell(&world, "done", "resolve", done).await, 200, "");
+        assert_eq!(reconcile().await["found"], json!([]));
+    }
+}

@@ -3,14 +3,16 @@
 //! A database may lose a committed branch in a fail-over or a restore, and an operator's
 //! declaration may turn out to be wrong. `Found` then opens the transaction again, as mixed. An
 //! operator resolves the branch, or runs it once more with `Rerun`, from the statements in the log.
+//! A SQL step or delivery, or the undo of a step, can be lost too, and is repaired by hand.
 
 use alloc::{format, string::String, vec::Vec};
 
 use crate::{
     id::{RequestId, RunId},
+    plan::Kind,
     transaction::{
-        Activity, Answer, Decision, Effect, Fate, Index, Known, Live, Progress, Record, finish,
-        indices, transition::Transition, views::trace::outcome_name,
+        Activity, Answer, Decision, Effect, Fate, Index, Known, Live, Progress, Record, Voted,
+        finish, indices, transition::Transition, views::trace::outcome_name,
     },
     vote::Ack,
 };
@@ -32,6 +34,27 @@ impl Known {
             _ => None,
         }
     }
+
+    /// Whether a branch is a step or delivery whose statements commit at once in a database.
+    #[doc(hidden)]
+    pub fn is_sql_call(&self, branch: Index) -> bool {
+        self.calls(branch).is_some_and(|calls| calls.act.sql.is_some())
+    }
+
+    /// As [`Known::ended`], for a SQL step or delivery. `None` also while the run is undecided.
+    #[doc(hidden)]
+    pub fn sql_call_ended(&self, branch: Index) -> Option<bool> {
+        let recorded = self.branches.get(usize::from(branch)).filter(|it| !it.is_against)?;
+        let is_open = recorded.fate == Fate::Open;
+        let is_applied = recorded.fate == Fate::Applied
+            || (is_open && self.finished && self.is_affected(branch));
+        match (self.kind(branch), self.decision.as_ref()?) {
+            (Kind::Deliver, _) if is_applied => Some(true),
+            (Kind::Step, Decision::Abort(_)) if is_applied => Some(false),
+            (Kind::Step, Decision::Commit) if is_open && recorded.vote == Voted::Yes => Some(true),
+            _ => None,
+        }
+    }
 }
 
 impl Transition<'_> {
@@ -46,11 +69,18 @@ impl Transition<'_> {
         detail: String,
     ) {
         let Some(known) = self.known.filter(|known| known.run == run) else { return };
-        let is_new_finding = known.ended(self.live, branch) == Some(!committed);
+        let is_sql_call = known.is_sql_call(branch);
+        let expected =
+            if is_sql_call { known.sql_call_ended(branch) } else { known.ended(self.live, branch) };
+        let is_new_finding = expected == Some(!committed);
         let recorded = known.branches.get(usize::from(branch)).filter(|_| is_new_finding);
         let Some(recorded) = recorded.filter(|recorded| !recorded.is_against) else { return };
         let detail = match recorded.fate {
             Fate::Resolved { committed, .. } => describe_contradiction(committed, &detail),
+            _ if is_sql_call && committed => {
+                format!("{detail}, but its undo is lost; undo it by hand, and resolve it")
+            }
+            _ if is_sql_call => format!("{detail}; run its statements by hand, and resolve it"),
             _ => detail,
         };
         self.out.effect(Effect::Alarm { run, branch, detail: detail.clone() });
@@ -76,8 +106,14 @@ impl Transition<'_> {
             _ => false,
         };
         let is_meant = |branch: &Index| only.is_none_or(|only| only == *branch);
-        let lost: Vec<_> = indices(known).filter(is_meant).filter(is_lost).collect();
+        let lost = indices(known).filter(is_meant).filter(is_lost);
+        let (sql_calls, lost): (Vec<Index>, Vec<Index>) =
+            lost.partition(|branch| known.is_sql_call(*branch));
         let refused = match &known.decision {
+            _ if lost.is_empty() && !sql_calls.is_empty() => Some(
+                "a SQL step or delivery cannot run again: run its statements by hand, and resolve \
+                 it",
+            ),
             _ if known.finished || lost.is_empty() => Some("no branch of it is lost"),
             Some(Decision::Commit) if lost.iter().any(|branch| known.is_session(*branch)) => Some(
                 "a session branch cannot run again, since only its application knew its \
