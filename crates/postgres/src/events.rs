@@ -117,7 +117,8 @@ impl EventTables {
             self.warning.call_once(|| {
                 tracing::warn!(
                     "forgetting a subject is not final: its key stays in the files and backups of \
-                     PostgreSQL. Set `store.subjects_key_file`; see docs/reference/forgetting.md"
+                     PostgreSQL, so new personal data is refused. Set `store.subjects_key_file`; \
+                     see docs/reference/forgetting.md"
                 );
             });
         }

@@ -185,6 +185,23 @@ async fn a_standby_finds_wrong_settings_of_a_resource_at_its_start() {
     a.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn without_an_outer_key_only_personal_data_is_refused() {
+    let Some(store) = Store::new() else { return };
+    let a = store.node("a", &[]).await;
+    let events = json!([{ "stream": "s", "type": "T", "personal": { "ada": { "name": "Ada" } } }]);
+    let refused = a.post("/v1/events:append", json!({ "events": events })).await;
+    assert_eq!(refused.said(), (422, "bad_events"));
+    assert!(refused.body["cure"].as_str().unwrap().contains("store.subjects_key_file"));
+    let branch = json!({ "name": "tell", "resource": "events", "events": events });
+    let aborted = a.post("/v1/transactions", json!({ "branches": [branch] })).await;
+    assert_eq!(aborted.said().1, "bad_events", "{}", aborted.body);
+    assert_eq!(a.get("/v1/subjects/ada").await.said().1, "no_such_subject");
+    let plain = json!({ "events": [{ "stream": "s", "type": "T" }] });
+    assert_eq!(a.post("/v1/events:append", plain).await.status, 200);
+    a.stop().await;
+}
+
 #[tokio::test]
 async fn a_node_on_a_directory_is_its_own_owner() {
     let world = World::new(&[("cluster", "us")]);

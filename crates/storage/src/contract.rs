@@ -45,6 +45,11 @@ pub trait Storage: Send + Sync {
     /// It could not be made.
     fn make_store(&self, name: StoreName) -> Result<Arc<dyn NodeStore>, LogError>;
 
+    /// Whether the key of a subject that is stored now can be destroyed for good. Does not block.
+    fn can_destroy_subject_keys(&self) -> bool {
+        true
+    }
+
     /// A collection of documents. Does not block.
     fn documents(&self, collection: Collection) -> Arc<dyn Documents>;
 

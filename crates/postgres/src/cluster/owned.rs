@@ -152,6 +152,11 @@ impl Storage for Owned {
         self.parts.make_store(name, || Ok(Arc::new(open()?)))
     }
 
+    /// PostgreSQL keeps deleted rows, which only the end of their outer key makes useless.
+    fn can_destroy_subject_keys(&self) -> bool {
+        self.tenure.database().settings().subjects_key.is_some()
+    }
+
     fn documents(&self, collection: Collection) -> Arc<dyn Documents> {
         Arc::clone(&self.documents[&collection]) as _
     }

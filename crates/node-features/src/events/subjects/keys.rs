@@ -70,6 +70,10 @@ impl Subjects {
         Self(SideStore { storage: Arc::clone(storage), name: StoreName::Subjects })
     }
 
+    pub(super) fn can_destroy_keys(&self) -> bool {
+        self.0.storage.can_destroy_subject_keys()
+    }
+
     pub(super) fn stored(&self, name: &str) -> Result<StoredSubject, Problem> {
         let Some(engine) = self.0.get() else { return Ok(StoredSubject::default()) };
         let mut before = None;

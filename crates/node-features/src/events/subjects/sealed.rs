@@ -55,6 +55,19 @@ impl CachedKey {
 }
 
 impl Subjects {
+    /// Refuses personal data that forgetting could not erase.
+    pub(crate) fn check_erasable(&self, personal: &[(usize, Personal)]) -> Result<(), Problem> {
+        let first = personal.iter().find(|(_, all)| all.values().any(|data| !data.is_null()));
+        let Some((index, _)) = first.filter(|_| !self.can_destroy_keys()) else { return Ok(()) };
+        let detail = format!(
+            "`events[{index}].personal` could not be erased: the cluster has no \
+             `store.subjects_key_file`, and PostgreSQL keeps the keys of forgotten subjects"
+        );
+        let cure = "Set `store.subjects_key_file` on all nodes, and restart them. `openssl rand \
+                    -hex 32` makes a key; see docs/reference/forgetting.md.";
+        Err(Problem::new(&codes::BAD_EVENTS, detail).cure(cure))
+    }
+
     /// Encrypts personal data into the events with these indexes.
     pub(crate) fn seal(
         &self,

@@ -68,7 +68,8 @@ impl Events {
         admitted.map(|()| (append, parts))
     }
 
-    /// Validates a request. Returns its events also if they do not fit their schemas.
+    /// Validates a request. Returns its events also if they do not fit their schemas, or their
+    /// personal data could not be erased: an earlier append of them may have been taken.
     async fn admit(
         &self,
         asked: wire::AppendEvents,
@@ -81,6 +82,7 @@ impl Events {
         }
         self.blocking(move |events, _| {
             let fits = schemas.check(&mut append.events);
+            let fits = fits.and_then(|()| events.subjects().check_erasable(&personal));
             if fits.is_ok() && !personal.is_empty() {
                 // No keys are made for an append that is refused anyway.
                 limits::check_append(&append)?;
