@@ -17,9 +17,11 @@ BODIES = (
     # Transactions and sessions
     "AbortTransaction",
     "BeginTransaction",
+    "BulkDone",
     "CancelDelivery",
     "CommitTransaction",
     "Cut",
+    "Erase",
     "OpenLeased",
     "Problem",
     "Receipt",

@@ -1226,23 +1226,39 @@ export type EndedKey = {
   expires_at_ms: number;
 };
 
-/** The rows that a worker may delete. */
+/** The rows that a worker may blank or delete. */
 export type EndedSteps = {
+  /**
+   * The request's time, or half of the node's `retention_ms` if that is shorter. A worker must
+   * ask more often than that, because the node cannot vouch for a run that it has forgotten.
+   */
+  ended_for_ms: number;
   /** Those of the request's rows whose runs have ended. */
   rows: Array<BarrierRow>;
 };
 
-/** Asks which rows of a worker's barrier no call needs any more. */
+/** Asks which rows of its barrier a worker may blank or delete. */
 export type EndedStepsQuery = {
-  /**
-   * Only the steps of runs that ended at least this long ago. It must be at most half of the
-   * node's `retention_ms`, because the node cannot vouch for a run that it has forgotten.
-   */
+  /** Only the rows of runs that ended at least this long ago, or are erased, are blanked. */
   ended_for_ms: number;
+  /** What the worker will do with the rows. Without it, none is returned. */
+  purpose?: RowPurpose;
   /** At most 200 rows. */
   rows: Array<BarrierRow>;
-  /** The names of the worker's sagas, without versions. Only their functions are returned. */
+  /** The names of the worker's sagas, without versions. Only their functions' rows are blanked. */
   sagas: Array<string>;
+};
+
+/** Erases the data of finished transactions. It has either `gid` or `filter`. */
+export type Erase = {
+  /** Only return what would happen, like `?dry_run=true`. */
+  dry_run?: boolean;
+  /** The transactions to erase, such as those with a customer's label. */
+  filter?: ListFilter;
+  /** The transaction to erase. */
+  gid?: string;
+  /** Why; kept with the transactions, so it should name no person. */
+  reason?: string;
 };
 
 /** A condition of an append: a stream is as expected, or a query finds no event after a position. */
@@ -2921,6 +2937,9 @@ export type RetryNow = {
   reason?: string;
 };
 
+/** What a worker does with old rows of its barrier. */
+export type RowPurpose = "blank" | "delete";
+
 /** Runs that were aborted at the same branch with the same code. */
 export type RunFailure = {
   /** The branch that caused it; absent if it was not a branch. */
@@ -3813,6 +3832,8 @@ export type Transaction = {
   decide?: Decide;
   /** When the decision was recorded, in milliseconds since 1970. */
   decided_at_ms?: number;
+  /** Whether its data were erased. It then has no input, labels, branches or earlier history. */
+  erased?: boolean;
   /** The gid of the transaction. */
   gid: string;
   /**

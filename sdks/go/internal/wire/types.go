@@ -203,6 +203,17 @@ type BranchView struct {
 	WithoutOutput string          `json:"without_output,omitzero"`
 }
 
+type BulkDone struct {
+	Already   []string          `json:"already,omitempty"`
+	DryRun    bool              `json:"dry_run,omitzero"`
+	Next      string            `json:"next,omitzero"`
+	Refused   map[string]string `json:"refused,omitempty"`
+	Taken     []string          `json:"taken"`
+	Unchecked []string          `json:"unchecked,omitempty"`
+	Unknown   []string          `json:"unknown,omitempty"`
+	Warnings  map[string]string `json:"warnings,omitempty"`
+}
+
 type CallAttempt struct {
 	Answer     string `json:"answer,omitzero"`
 	Call       string `json:"call"`
@@ -286,13 +297,22 @@ type Defaults struct {
 }
 
 type EndedSteps struct {
-	Rows []BarrierRow `json:"rows"`
+	EndedFor int64        `json:"ended_for_ms"`
+	Rows     []BarrierRow `json:"rows"`
 }
 
 type EndedStepsQuery struct {
 	EndedFor int64        `json:"ended_for_ms"`
+	Purpose  string       `json:"purpose,omitzero"`
 	Rows     []BarrierRow `json:"rows"`
 	Sagas    []string     `json:"sagas"`
+}
+
+type Erase struct {
+	DryRun bool        `json:"dry_run,omitzero"`
+	Filter *ListFilter `json:"filter,omitzero"`
+	GID    string      `json:"gid,omitzero"`
+	Reason string      `json:"reason,omitzero"`
 }
 
 type EventFailed struct {
@@ -409,6 +429,21 @@ type LeasedWork struct {
 	IsDecideSent bool            `json:"is_decide_sent,omitzero"`
 	Secret       string          `json:"secret"`
 	Sessions     []SessionBranch `json:"sessions,omitempty"`
+}
+
+type ListFilter struct {
+	After    string   `json:"after,omitzero"`
+	Error    string   `json:"error,omitzero"`
+	Label    []string `json:"label,omitempty"`
+	Limit    int      `json:"limit,omitzero"`
+	Order    string   `json:"order,omitzero"`
+	Prefix   string   `json:"prefix,omitzero"`
+	Resource string   `json:"resource,omitzero"`
+	Saga     string   `json:"saga,omitzero"`
+	Since    int64    `json:"since_ms,omitzero"`
+	State    string   `json:"state,omitzero"`
+	Until    int64    `json:"until_ms,omitzero"`
+	Waiting  bool     `json:"waiting,omitzero"`
 }
 
 type LockHeld struct {
@@ -844,6 +879,7 @@ type Transaction struct {
 	DeadlineAt   int64                  `json:"deadline_at_ms,omitzero"`
 	Decide       string                 `json:"decide,omitzero"`
 	DecidedAt    int64                  `json:"decided_at_ms,omitzero"`
+	Erased       bool                   `json:"erased,omitzero"`
 	GID          string                 `json:"gid"`
 	Input        any                    `json:"input,omitzero"`
 	Join         string                 `json:"join,omitzero"`

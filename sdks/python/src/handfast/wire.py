@@ -143,6 +143,20 @@ BranchState = Literal["waiting", "working", "done", "undone", "skipped", "not-do
 Skipped = Literal["if", "cancelled"]
 
 
+class _BulkDone(TypedDict):
+    taken: list[str]
+
+
+class BulkDone(_BulkDone, total=False):
+    already: list[str]
+    dry_run: bool
+    next: str
+    refused: dict[str, str]
+    unchecked: list[str]
+    unknown: list[str]
+    warnings: dict[str, str]
+
+
 class _CallAttempt(TypedDict):
     call: str
 
@@ -216,6 +230,9 @@ class CutResource(TypedDict, total=False):
 
 
 ReleaseLocks = Literal["at_end", "before_deliveries"]
+
+
+RowPurpose = Literal["blank", "delete"]
 
 
 class EventFailed(TypedDict):
@@ -336,6 +353,9 @@ class _Lease(TypedDict):
 
 class Lease(_Lease, total=False):
     waited_ms: int
+
+
+ListOrder = Literal["changed", "gid"]
 
 
 MessageFormat = Literal["structured", "binary", "plain"]
@@ -579,13 +599,8 @@ class AuditEntry(_AuditEntry, total=False):
 
 
 class EndedSteps(TypedDict):
-    rows: list[BarrierRow]
-
-
-class EndedStepsQuery(TypedDict):
     ended_for_ms: int
     rows: list[BarrierRow]
-    sagas: list[str]
 
 
 class BeginKey(TypedDict, total=False):
@@ -685,6 +700,16 @@ class Cut(TypedDict):
     expires_at_ms: int
     id: str
     resources: dict[str, CutResource]
+
+
+class _EndedStepsQuery(TypedDict):
+    ended_for_ms: int
+    rows: list[BarrierRow]
+    sagas: list[str]
+
+
+class EndedStepsQuery(_EndedStepsQuery, total=False):
+    purpose: RowPurpose
 
 
 class _QueryCheck(TypedDict):
@@ -859,6 +884,21 @@ class Identity(_Identity, total=False):
     name: str
     scope: Scope
     without_payloads: bool
+
+
+class ListFilter(TypedDict, total=False):
+    after: str
+    error: str
+    label: list[str]
+    limit: int
+    order: ListOrder
+    prefix: str
+    resource: str
+    saga: str
+    since_ms: int
+    state: str
+    until_ms: int
+    waiting: bool
 
 
 class Message(TypedDict, total=False):
@@ -1043,6 +1083,13 @@ class GroupSettings(_GroupSettingsKeywords, total=False):
     stop_loops: bool
     tags: list[str]
     types: list[str]
+
+
+class Erase(TypedDict, total=False):
+    dry_run: bool
+    filter: ListFilter
+    gid: str
+    reason: str
 
 
 class OnOverdue(TypedDict, total=False):
@@ -1374,6 +1421,7 @@ class Transaction(_Transaction, total=False):
     deadline_at_ms: int
     decide: Decide
     decided_at_ms: int
+    erased: bool
     input: Any
     join: Ticket
     joinable: bool

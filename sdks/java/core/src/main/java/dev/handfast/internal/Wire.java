@@ -215,6 +215,17 @@ public interface Wire {
     String WITHOUT_OUTPUT = "without_output";
   }
 
+  interface BulkDone {
+    String ALREADY = "already";
+    String DRY_RUN = "dry_run";
+    String NEXT = "next";
+    String REFUSED = "refused";
+    String TAKEN = "taken";
+    String UNCHECKED = "unchecked";
+    String UNKNOWN = "unknown";
+    String WARNINGS = "warnings";
+  }
+
   interface Call {
     String BODY = "body";
     String CALL = "call";
@@ -314,13 +325,22 @@ public interface Wire {
   }
 
   interface EndedSteps {
+    String ENDED_FOR_MS = "ended_for_ms";
     String ROWS = "rows";
   }
 
   interface EndedStepsQuery {
     String ENDED_FOR_MS = "ended_for_ms";
+    String PURPOSE = "purpose";
     String ROWS = "rows";
     String SAGAS = "sagas";
+  }
+
+  interface Erase {
+    String DRY_RUN = "dry_run";
+    String FILTER = "filter";
+    String GID = "gid";
+    String REASON = "reason";
   }
 
   interface EventCheck {
@@ -946,6 +966,7 @@ public interface Wire {
     String DEADLINE_AT_MS = "deadline_at_ms";
     String DECIDE = "decide";
     String DECIDED_AT_MS = "decided_at_ms";
+    String ERASED = "erased";
     String GID = "gid";
     String INPUT = "input";
     String JOIN = "join";
