@@ -55,11 +55,11 @@ type WorkerConfig struct {
 	Logger *slog.Logger
 	// HealthAddress is the HOST:PORT at which the worker serves /livez and /readyz, if it is set.
 	HealthAddress string
-	// RemoveBarrierRowsAfter is how long after a run's end the barrier keeps its steps' rows, which
-	// hold their outputs. It is at most half of the node's `retention_ms`. By default the rows
-	// stay, because a node that is restored from an older backup needs them.
+	// RemoveBarrierRowsAfter is how long after a run's end the barrier keeps its steps' outputs: 3
+	// days by default, and half of the node's `retention_ms` at most. The rows themselves are
+	// deleted 14 days later.
 	RemoveBarrierRowsAfter time.Duration
-	// KeepBarrierRows is the default.
+	// KeepBarrierRows keeps those rows for ever, with their outputs.
 	KeepBarrierRows bool
 }
 
@@ -362,7 +362,7 @@ func (w *Worker) work() {
 	var helpers sync.WaitGroup
 	helpers.Go(func() { w.takeCalls(tookLast) })
 	helpers.Go(w.limitStop)
-	if w.config.RemoveBarrierRowsAfter > 0 {
+	if w.config.blankAfter() > 0 {
 		helpers.Go(w.keepRemovingOldRows)
 	}
 	w.reportResults(tookLast)

@@ -4,17 +4,14 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"database/sql"
 	"errors"
 	"io"
 	"net/http"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"handfast"
-	"handfast/handfasttest"
 )
 
 func workerSagaOf[In any]() (saga *handfast.Saga[In], name string) {
@@ -165,41 +162,6 @@ func TestAWorkerStartsWithoutTheNodeByDefault(t *testing.T) {
 		_ = worker.Stop(t.Context())
 		client.Close()
 	}
-}
-
-func TestOnlyAWorkerWithTheOptionRemovesOldRows(t *testing.T) {
-	own := handfasttest.Start(t, handfasttest.Config{})
-	s := createDatabase("ledger", "HANDFAST_TEST_POSTGRES")
-	t.Cleanup(s.drop)
-	saga, name := workerSaga()
-	handfast.TransactionStep(saga, s.Database, branch{Name: "a"},
-		func(context.Context, *sql.Tx, *orderCall) (any, error) { return nil, nil }, nil)
-	watching := roundTripper(func(request *http.Request) (*http.Response, error) {
-		check(t, !strings.HasSuffix(request.URL.Path, "/ended-steps"), "it looks for old rows")
-		return http.DefaultTransport.RoundTrip(request)
-	})
-	client := must(handfast.New(handfast.Config{URL: own.URL, Edition: 2027, Transport: watching}))
-	first := client.Worker(quietWorker, saga)
-	must(0, first.Start(t.Context()))
-	must(saga.Run(t.Context(), own.Client, name, order{}))
-	must(own.Settle(t.Context(), name))
-	must(0, errors.Join(first.Stop(t.Context()), own.Advance(t.Context(), 73*time.Hour)))
-	// It starts before the worker with the option, so it would also ask first.
-	keeping := client.Worker(quietWorker, saga)
-	must(0, keeping.Start(t.Context()))
-	countRows := func() (rows int) {
-		must(0, s.pool.QueryRow("SELECT count(*) FROM handfast_barrier").Scan(&rows))
-		return rows
-	}
-	check(t, countRows() == 1)
-	removing := quietWorker
-	removing.RemoveBarrierRowsAfter = 72 * time.Hour
-	worker := own.Worker(t, removing, saga)
-	for countRows() > 0 && worker.Healthy() {
-		runtime.Gosched()
-	}
-	check(t, worker.Healthy())
-	must(0, keeping.Stop(t.Context()))
 }
 
 func TestANewVersionNeedsExplicitForms(t *testing.T) {

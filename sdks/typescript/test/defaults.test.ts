@@ -1,7 +1,9 @@
 // What a program gets without options, and the options that no longer choose anything.
 
 import assert from "node:assert/strict";
+import { syncBuiltinESMExports } from "node:module";
 import { after, before, describe, test } from "node:test";
+import timers from "node:timers/promises";
 
 import {
   type ClientOptions,
@@ -149,29 +151,28 @@ describe("with a node", () => {
     }
   });
 
-  test(
-    "workers keep the barrier's rows, unless they are told otherwise",
-    needsPostgres,
-    async () => {
-      await using db = await newPostgres();
-      const declared = saga("rows", { version: 1, pool: db.pool }).transaction("a", {
-        do: () => 1,
-      });
-      const rows = () => number(db, "SELECT count(*) FROM handfast_barrier");
-      let acquired = 0;
-      db.pool.on("acquire", () => (acquired += 1));
-      for (let runs = 0; runs < 2; runs++) {
-        await using worker = await node.client.worker(declared).start();
-        // A pass over the table would take its connection as soon as the worker works.
-        acquired = 0;
-        await node.client.saga(declared, { input: {} });
-        assert.equal(acquired, 1, worker.name);
-        await node.advance(2 * 86_400_000);
-      }
-      assert.equal(await rows(), 2);
-      const options = { removeBarrierRowsAfterMs: 3 * 86_400_000 };
+  test("workers blank the barrier's outputs after three days", needsPostgres, async (t) => {
+    await using db = await newPostgres();
+    const declared = saga("rows", { version: 1, pool: db.pool }).transaction("a", { do: () => 1 });
+    for (let runs = 0; runs < 2; runs++) {
+      const options = { removeBarrierRowsAfterMs: Infinity };
       await using worker = await node.client.worker(declared, options).start();
-      assert.ok(await until(async () => (await rows()) === 1), worker.name);
-    },
-  );
+      assert.ok(await node.client.saga(declared, { input: {} }), worker.name);
+      await node.advance(2 * 86_400_000);
+    }
+    // The first pass over the table would come after a minute.
+    const { setTimeout: delay } = timers;
+    const hurried: typeof delay = (ms, ...rest) => delay(ms === 60_000 ? 0 : ms, ...rest);
+    const mocked = t.mock.method(timers, "setTimeout", hurried);
+    syncBuiltinESMExports();
+    t.after(() => {
+      mocked.mock.restore();
+      syncBuiltinESMExports();
+    });
+    await using worker = await node.client.worker(declared).start();
+    const rows = "SELECT count(*) FROM handfast_barrier";
+    const blanked = () => number(db, `${rows} WHERE begun_answer <> '1'`);
+    assert.ok(await until(async () => (await blanked()) === 1), worker.name);
+    assert.equal(await number(db, rows), 2);
+  });
 });

@@ -14,6 +14,8 @@ pub(crate) struct Statements {
     #[allow(dead_code, reason = "only the drivers of workers use it")]
     pub keys_after: &'static str,
     #[allow(dead_code, reason = "only the drivers of workers use it")]
+    pub blank: &'static str,
+    #[allow(dead_code, reason = "only the drivers of workers use it")]
     pub remove: &'static str,
 }
 
@@ -44,6 +46,7 @@ const fn statements(file: &'static str) -> Statements {
         write: part(file, "write"),
         prune: part(file, "prune"),
         keys_after: part(file, "keys_after"),
+        blank: part(file, "blank"),
         remove: part(file, "remove"),
     }
 }

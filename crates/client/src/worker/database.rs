@@ -40,6 +40,10 @@ const CREATE_IN_POSTGRES: &str = concat!(
     include_str!("../barrier/schema/postgres.sql"),
 );
 
+/// Takes the place of an output in a blanked row, so that a repeated call is done without one.
+#[allow(dead_code, reason = "only the drivers use it")]
+const BLANKED_OUTPUT: &[u8] = super::values::OMITTED.as_bytes();
+
 pub(super) type SharedBarrierTable = Arc<dyn BarrierTable>;
 
 /// The database of [transaction steps](super::Saga::transaction): a pool of sqlx for PostgreSQL,
@@ -93,6 +97,9 @@ mod driver {
     /// The key of a row in the barrier's table.
     #[derive(Clone, Debug, Serialize, Deserialize)]
     pub struct RowKey {
+        /// Rows are read in its order. The node does not know it.
+        #[serde(skip)]
+        pub seen_ms: i64,
         pub gid: String,
         pub branch: String,
     }
@@ -105,11 +112,18 @@ mod driver {
         /// Creates the table if it is missing.
         fn install(&self) -> BoxFuture<'_, Result<(), Failure>>;
 
-        /// The first rows whose gid comes after this one.
-        fn keys_after(&self, gid: String, most: i64)
-        -> BoxFuture<'_, Result<Vec<RowKey>, Failure>>;
+        /// The first rows after `last` whose `seen_ms` is below `until_ms`.
+        fn keys_after(
+            &self,
+            last: RowKey,
+            until_ms: i64,
+            most: i64,
+        ) -> BoxFuture<'_, Result<Vec<RowKey>, Failure>>;
 
-        /// Deletes rows in one transaction.
+        /// Blanks the outputs of rows in one transaction, and gives them this `seen_ms`.
+        fn blank(&self, rows: Vec<RowKey>, seen_ms: i64) -> BoxFuture<'_, Result<(), Failure>>;
+
+        /// Deletes blanked rows in one transaction.
         fn remove(&self, rows: Vec<RowKey>) -> BoxFuture<'_, Result<(), Failure>>;
     }
 

@@ -14,6 +14,7 @@ use super::{
 use crate::{Error, Handfast, connection::backoff::Backoff, shutdown};
 
 const CONCURRENCY: usize = 64;
+const BLANK_ROWS_AFTER: Duration = Duration::from_secs(3 * 86_400);
 /// How long [`Worker::stop`] works on the undos and deliveries of decided runs.
 const DECIDED_RUNS_WITHIN: Duration = Duration::from_secs(10);
 
@@ -77,7 +78,7 @@ impl Handfast {
             concurrency: CONCURRENCY,
             grace: None,
             describe_error: None,
-            remove_rows_after: None,
+            remove_rows_after: Some(BLANK_ROWS_AFTER),
         }
     }
 }
@@ -112,15 +113,15 @@ impl WorkerBuilder {
         self
     }
 
-    /// Removes the barrier's rows of this worker's transaction steps, which hold their outputs,
-    /// this long after their run has ended. It must be at most half of the node's `retention_ms`,
-    /// and should be longer than the time between two backups of the node. By default, rows stay.
+    /// Blanks the outputs in the barrier's rows of this worker's transaction steps this long after
+    /// their run has ended: 3 days by default, and half of the node's `retention_ms` at most. The
+    /// rows are deleted 14 days later.
     pub fn remove_barrier_rows_after(mut self, after: Duration) -> Self {
         self.remove_rows_after = Some(after);
         self
     }
 
-    /// Removes none of the barrier's rows, which is the default.
+    /// Keeps the barrier's rows, with their outputs.
     pub fn keep_barrier_rows(mut self) -> Self {
         self.remove_rows_after = None;
         self

@@ -1,9 +1,10 @@
-//! Removes the barrier's rows of a worker's steps, once the node says that their runs have ended.
-//! The rows hold the steps' outputs, and those often have personal data.
+//! Blanks the outputs in the barrier's rows of a worker's steps, once the node says that their runs
+//! have ended, because outputs often have personal data. The rows stay for two more weeks, so that
+//! a node that is restored from a backup repeats no step.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -13,38 +14,67 @@ use super::{
     polls::{Phase, Poller},
 };
 use crate::{
+    barrier::{BLANKED_BASE_MS, now_ms},
     connection::link::{escape, json},
     wire::whole_ms,
 };
 
-/// The node's limit for one request. So few rows are also deleted without a long lock.
+/// The node's limit for one request. So few rows are also changed without a long lock.
 const BATCH_ROWS: i64 = 200;
+/// The node relies on this time when it lets a run continue after a restore.
+const BLANKED_ROWS_KEPT_MS: i64 = 14 * 86_400_000;
 const PAUSE_BETWEEN_BATCHES: Duration = Duration::from_millis(50);
-/// A row outlives its time by at most a quarter, and each is looked at about five times.
+/// An output outlives its time by at most a quarter.
 const PASSES_PER_PERIOD: u32 = 4;
 const PAUSE_BETWEEN_PASSES_MIN: Duration = Duration::from_secs(1);
-const PAUSE_AFTER_FAILURE_MAX: Duration = Duration::from_secs(60);
+/// After a failure, and after the start, so that a worker that keeps crashing reads no table.
+const SHORT_PAUSE: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Purpose {
+    Blank,
+    Delete,
+}
+
+impl Purpose {
+    /// The values of `seen_ms` that its rows have now.
+    fn range(self) -> Range<i64> {
+        match self {
+            Self::Blank => 0..BLANKED_BASE_MS,
+            Self::Delete => BLANKED_BASE_MS..BLANKED_BASE_MS + now_ms() - BLANKED_ROWS_KEPT_MS,
+        }
+    }
+}
 
 #[derive(Deserialize)]
 struct EndedSteps {
     rows: Vec<RowKey>,
+    ended_for_ms: u64,
 }
 
-/// Works until the worker stops. `after` is the time since the end of a row's run.
+/// Works until the worker stops. `after` is the time from the end of a row's run to its blanking.
 pub(super) async fn keep_removing(worker: Arc<Poller>, after: Duration) {
     let functions = worker.sagas.iter().flat_map(|saga| saga.functions());
     let tables = functions.filter_map(|(_, functions)| functions.barrier_table.as_deref());
     let tables = BTreeMap::from_iter(tables.map(|table| (table.pool_id(), table)));
     let passes = async {
+        let mut pause = SHORT_PAUSE.min(after / PASSES_PER_PERIOD);
         loop {
-            let mut pause = (after / PASSES_PER_PERIOD).max(PAUSE_BETWEEN_PASSES_MIN);
+            sleep(pause).await;
+            pause = after / PASSES_PER_PERIOD;
             for table in tables.values() {
-                if let Err(why) = remove_ended(&worker, *table, after).await {
-                    tracing::warn!(%why, "the barrier's old rows are not removed");
-                    pause = pause.min(PAUSE_AFTER_FAILURE_MAX);
+                for purpose in [Purpose::Blank, Purpose::Delete] {
+                    match pass(&worker, *table, purpose, after).await {
+                        Ok(period) => pause = pause.min(period / PASSES_PER_PERIOD),
+                        Err(why) => {
+                            tracing::warn!(%why, "the barrier's old outputs or rows stay");
+                            pause = pause.min(SHORT_PAUSE);
+                        }
+                    }
                 }
             }
-            sleep(pause).await;
+            pause = pause.max(PAUSE_BETWEEN_PASSES_MIN);
         }
     };
     tokio::select! {
@@ -53,30 +83,34 @@ pub(super) async fn keep_removing(worker: Arc<Poller>, after: Duration) {
     }
 }
 
-/// One pass over a table.
-async fn remove_ended(
+/// One pass over a table. Returns `after`, or the shorter time that the node uses in its place.
+async fn pass(
     worker: &Poller,
     table: &dyn BarrierTable,
+    purpose: Purpose,
     after: Duration,
-) -> Result<(), Failure> {
+) -> Result<Duration, Failure> {
     let link = &worker.client.link;
     let path = format!("/v1/workers/{}/ended-steps", escape(&worker.sagas[0].resource));
     let sagas = Vec::from_iter(worker.sagas.iter().map(|saga| &saga.settings.name));
-    let mut last_gid = String::new();
+    let Range { start, end } = purpose.range();
+    let mut last = RowKey { seen_ms: start, gid: String::new(), branch: String::new() };
     loop {
-        let mut rows = table.keys_after(last_gid, BATCH_ROWS).await?;
-        // The last gid may have further rows, so it begins the next batch, unless it is alone.
-        if rows.len() as i64 == BATCH_ROWS && rows[0].gid != rows[rows.len() - 1].gid {
-            let cut = rows[rows.len() - 1].gid.clone();
-            rows.retain(|row| row.gid != cut);
-        }
-        let Some(last) = rows.last() else { return Ok(()) };
-        last_gid = last.gid.clone();
-        let query = json!({ "sagas": sagas, "ended_for_ms": whole_ms(after), "rows": rows });
+        let mut rows = table.keys_after(last, end, BATCH_ROWS).await?;
+        let query = json!({
+            "purpose": purpose, "sagas": sagas, "ended_for_ms": whole_ms(after), "rows": rows,
+        });
         let call = link.post_slow_once(path.clone(), json(&query)).await;
         let ended: EndedSteps = link.parsed(call)?;
-        if !ended.rows.is_empty() {
-            table.remove(ended.rows).await?;
+        match purpose {
+            _ if ended.rows.is_empty() => {}
+            Purpose::Blank => table.blank(ended.rows, BLANKED_BASE_MS + now_ms()).await?,
+            Purpose::Delete => table.remove(ended.rows).await?,
+        }
+        let is_full = rows.len() as i64 == BATCH_ROWS;
+        match rows.pop() {
+            Some(row) if is_full => last = row,
+            _ => return Ok(Duration::from_millis(ended.ended_for_ms)),
         }
         sleep(PAUSE_BETWEEN_BATCHES).await;
     }

@@ -7,7 +7,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::declaration::Need;
 use crate::{NoOutput, Outcome, Value, wire::RawJson};
 
-/// Stands for an output that was too long to be sent or kept, or that has no JSON.
+/// Stands for an output that was too long to be sent or kept, has no JSON, or was blanked.
 pub(super) const OMITTED: &str = r#"{"handfast.omitted":true}"#;
 const OMITTED_KEY: &str = "handfast.omitted";
 /// Other SDKs store this for some functions that return nothing.
@@ -80,7 +80,8 @@ pub(super) fn read_output<T: DeserializeOwned>(json: &str) -> Result<T, String> 
 fn without_marks(json: &str) -> Result<&str, String> {
     if is_omitted(json) {
         return Err("the node has not kept the output, which was too long or no JSON: return \
-                    less, such as the key under which it is stored"
+                    less, such as the key under which it is stored. After a restore, the barrier \
+                    may have blanked it"
             .into());
     }
     let is_nothing = marked_tree(json, NOTHING_KEY).is_some_and(|tree| tree[NOTHING_KEY] == true);

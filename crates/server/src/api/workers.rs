@@ -93,7 +93,7 @@ async fn poll(
     tag = "workers",
     params(("resource" = String, Path, description = "A resource of workers, such as `workers`.")),
     request_body = handfast_node::coordinator::workers::EndedStepsQuery,
-    responses((status = 200, description = "The rows that it may delete.", body = EndedSteps))
+    responses((status = 200, description = "Those to blank or delete.", body = EndedSteps))
 ))]
 async fn ended_steps(
     State(api): State<Api>,

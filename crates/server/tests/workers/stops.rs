@@ -1,9 +1,11 @@
-//! Calls that a worker gives back, and the rows that it may remove from its barrier.
+//! Calls that a worker gives back, and the rows that it may blank or delete in its barrier.
 
 use serde_json::{Value as Json, json};
 
 use super::{done, ended, first_of, poll, report, start, step, take};
 use crate::{requests::World, services::shows};
+
+const DAY_MS: u64 = 86_400_000;
 
 #[tokio::test]
 async fn a_call_that_is_given_back_uses_no_attempt() {
@@ -58,7 +60,7 @@ async fn a_worker_learns_the_leases_that_it_has_not_read() {
 }
 
 #[tokio::test]
-async fn only_the_rows_of_a_workers_own_ended_runs_may_be_removed() {
+async fn only_the_rows_of_a_workers_own_ended_runs_may_be_blanked() {
     let world = World::new(&[]);
     let mut rows = Vec::new();
     for gid in ["ended", "open"] {
@@ -73,15 +75,28 @@ async fn only_the_rows_of_a_workers_own_ended_runs_may_be_removed() {
     rows.push(json!({ "gid": "ended", "branch": rows[1]["branch"] }));
     rows.push(json!({ "gid": "forgotten", "branch": rows[0]["branch"] }));
     rows.push(json!({ "gid": "ended", "branch": "local" }));
-    let ask = async |saga: &str, ended_for_ms: u64, rows: &[Json]| {
-        let query = json!({ "sagas": [saga], "ended_for_ms": ended_for_ms, "rows": rows });
+    let blank = json!({ "purpose": "blank", "sagas": ["order"], "ended_for_ms": 0, "rows": rows });
+    let ask = async |world: &World, field: &str, value: Json| {
+        let mut query = blank.clone();
+        query[field] = value;
         world.post("/v1/workers/workers/ended-steps", query).await
     };
-    assert_eq!(ask("order", 0, &rows).await.body["rows"], json!([rows[0]]));
-    assert_eq!(ask("order", 600_000, &rows).await.body["rows"], json!([]));
-    assert_eq!(ask("other", 0, &rows).await.body["rows"], json!([]));
-    assert_eq!(ask("order", u64::MAX, &rows).await.code(), "bad_time");
-    assert_eq!(ask("order", 0, &vec![rows[0].clone(); 201]).await.code(), "wrong_shape");
+    assert_eq!(ask(&world, "ended_for_ms", json!(0)).await.body["rows"], json!([rows[0]]));
+    assert_eq!(ask(&world, "sagas", json!(["other"])).await.body["rows"], json!([]));
+    let shortened = ask(&world, "ended_for_ms", json!(30 * DAY_MS)).await.body;
+    assert_eq!(shortened, json!({ "rows": [], "ended_for_ms": 7 * DAY_MS / 2 }));
+    assert_eq!(ask(&world, "rows", json!(vec![rows[0].clone(); 201])).await.code(), "wrong_shape");
+    let deleted = ask(&world, "purpose", json!("delete")).await.body;
+    assert_eq!(deleted["rows"], json!([rows[0], rows[2], rows[3]]));
+
+    // An SDK of 0.6.0 would delete them.
+    let older = json!({ "sagas": ["order"], "ended_for_ms": 0, "rows": rows });
+    let response = world.post("/v1/workers/workers/ended-steps", older).await;
+    assert_eq!(response.body["rows"], json!([]));
+
+    let erased = world.post("/v1/transactions:erase", json!({ "gid": "ended" })).await;
+    assert_eq!(erased.body["taken"], json!(["ended"]));
+    assert_eq!(ask(&world, "ended_for_ms", json!(DAY_MS)).await.body["rows"], json!([rows[0]]));
 }
 
 #[tokio::test]
@@ -105,4 +120,32 @@ async fn a_run_that_has_ended_after_a_restore_keeps_no_lock_over_a_restart() {
     let lock = json!({ "ttl_ms": 1000, "wait_ms": 25_000 });
     let taken = world.post("/v1/locks/seat:acquire", lock).await;
     assert!(taken.status.is_success(), "{}", taken.body);
+}
+
+#[tokio::test]
+async fn after_a_loss_of_two_weeks_a_retry_must_name_a_branch() {
+    let world = World::new(&[
+        ("resources.workers.url", "worker:"),
+        ("resources.workers.lease_ms", "1000"),
+        ("test_clock", "true"),
+    ]);
+    start(&world, "old", json!([step("a", json!({}))])).await;
+    take(&world, "do a").await;
+    let accept = |data: &std::path::Path| std::fs::write(data.join("accept-loss"), "").unwrap();
+    let world = world.restart_after(accept).await;
+    shows(&world, "old", |shown| shown["stuck"] == true).await;
+    let dry_run = "/v1/transactions/old:retry?dry_run=true";
+    world.post("/v1/clock:advance", json!({ "by_ms": 13 * DAY_MS })).await;
+    assert_eq!(world.post(dry_run, json!({})).await.status, 200);
+
+    world.post("/v1/clock:advance", json!({ "by_ms": 2 * DAY_MS })).await;
+    for path in [dry_run, "/v1/transactions/old:retry"] {
+        assert_eq!(world.post(path, json!({})).await.code(), "wrong_state", "{path}");
+    }
+    let bulk =
+        world.post("/v1/transactions:retry", json!({ "filter": { "state": "stuck" } })).await;
+    assert!(bulk.body["refused"]["old"].is_string(), "{}", bulk.body);
+    let checked = world.post("/v1/transactions/old:retry", json!({ "branch": "a" })).await;
+    assert!(checked.status.is_success(), "{}", checked.body);
+    assert_eq!(world.get("/v1/loss").await.body["held"], json!([]));
 }

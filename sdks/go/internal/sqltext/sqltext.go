@@ -25,10 +25,13 @@ var Barrier = map[string]map[string][]string{
 			"DELETE FROM handfast_barrier WHERE (gid, branch) IN\n    (SELECT gid, branch FROM handfast_barrier WHERE seen_ms < $1\n    ORDER BY seen_ms LIMIT $2 FOR UPDATE SKIP LOCKED) RETURNING calls",
 		},
 		"keys_after": {
-			"SELECT gid, branch FROM handfast_barrier WHERE gid > $1 ORDER BY gid, branch LIMIT $2",
+			"SELECT seen_ms, gid, branch FROM handfast_barrier\n    WHERE seen_ms >= $1 AND seen_ms < $2 AND (seen_ms, gid, branch) > ($3, $4, $5)\n    ORDER BY seen_ms, gid, branch LIMIT $6",
+		},
+		"blank": {
+			"UPDATE handfast_barrier SET\n    begun_answer = CASE WHEN begun_answer NOT IN ('', 'null') THEN $1 ELSE begun_answer END,\n    ended_answer = CASE WHEN ended IS NULL THEN ended_answer END,\n    seen_ms = $2 WHERE gid = $3 AND branch = $4",
 		},
 		"remove": {
-			"DELETE FROM handfast_barrier WHERE gid = $1 AND branch = $2",
+			"DELETE FROM handfast_barrier WHERE gid = $1 AND branch = $2 AND seen_ms >= 1000000000000000",
 		},
 	},
 	"mysql": {
@@ -54,10 +57,13 @@ var Barrier = map[string]map[string][]string{
 			"DELETE FROM handfast_barrier WHERE seen_ms < ? ORDER BY seen_ms LIMIT ?",
 		},
 		"keys_after": {
-			"SELECT gid, branch FROM handfast_barrier WHERE gid > ? ORDER BY gid, branch LIMIT ?",
+			"SELECT seen_ms, gid, branch FROM handfast_barrier\n    WHERE seen_ms >= ? AND seen_ms < ? AND (seen_ms, gid, branch) > (?, ?, ?)\n    ORDER BY seen_ms, gid, branch LIMIT ?",
+		},
+		"blank": {
+			"UPDATE handfast_barrier SET\n    begun_answer = CASE WHEN begun_answer NOT IN ('', 'null') THEN ? ELSE begun_answer END,\n    ended_answer = CASE WHEN ended IS NULL THEN ended_answer END,\n    seen_ms = ? WHERE gid = ? AND branch = ?",
 		},
 		"remove": {
-			"DELETE FROM handfast_barrier WHERE gid = ? AND branch = ?",
+			"DELETE FROM handfast_barrier WHERE gid = ? AND branch = ? AND seen_ms >= 1000000000000000",
 		},
 	},
 }
@@ -181,12 +187,14 @@ var Outbox = map[string]map[string][]string{
 		"schema": {
 			"CREATE TABLE IF NOT EXISTS handfast_outbox (\n    number bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,\n    id uuid NOT NULL DEFAULT gen_random_uuid(),\n    written_at timestamptz NOT NULL DEFAULT clock_timestamp(),\n    request text NOT NULL\n)",
 			"CREATE TABLE IF NOT EXISTS handfast_outbox_owner (\n    only_row integer PRIMARY KEY CHECK (only_row = 1),\n    cluster text NOT NULL\n)",
+			"CREATE TABLE IF NOT EXISTS handfast_outbox_taken (\n    taken_ms bigint PRIMARY KEY,\n    loss_ms bigint NOT NULL,\n    gids text NOT NULL,\n    requests bytea NOT NULL\n)",
 		},
 	},
 	"mysql": {
 		"schema": {
 			"CREATE TABLE IF NOT EXISTS handfast_outbox (\n    number bigint NOT NULL AUTO_INCREMENT PRIMARY KEY,\n    id char(36) CHARACTER SET ascii NOT NULL DEFAULT (UUID()),\n    written_at datetime(3) NOT NULL DEFAULT (UTC_TIMESTAMP(3)),\n    request longtext CHARACTER SET utf8mb4 NOT NULL\n) ENGINE = InnoDB",
 			"CREATE TABLE IF NOT EXISTS handfast_outbox_owner (\n    only_row integer PRIMARY KEY CHECK (only_row = 1),\n    cluster varchar(200) CHARACTER SET utf8mb4 NOT NULL\n) ENGINE = InnoDB",
+			"CREATE TABLE IF NOT EXISTS handfast_outbox_taken (\n    taken_ms bigint NOT NULL PRIMARY KEY,\n    loss_ms bigint NOT NULL,\n    gids mediumblob NOT NULL,\n    requests mediumblob NOT NULL\n) ENGINE = InnoDB",
 		},
 	},
 }

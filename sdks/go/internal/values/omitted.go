@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// Omitted stands for an output that is too long to be sent.
+	// Omitted stands for an output that is too long to be sent, or was blanked.
 	Omitted    = `{"` + omittedKey + `":true}`
 	omittedKey = "handfast.omitted"
 	causeKey   = "handfast.cause"
 )
 
 var errOmitted = errors.New("the output was too long for the node to keep: return less, " +
-	"such as the key under which it is stored")
+	"such as the key under which it is stored. After a restore, the barrier may have blanked it")
 
 // Lost stands for an output that could not be recorded for this cause.
 func Lost(cause string) []byte {

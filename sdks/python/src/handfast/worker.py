@@ -45,10 +45,10 @@ class Options(TypedDict, total=False):
     describe_error: DescribeError | None
     """Gives the text that the node gets for an exception, in place of the exception's own."""
     remove_barrier_rows_after: Duration | None
-    """How long after a run's end the barrier keeps its steps' rows and outputs. For ever if `None`.
+    """How long after a run's end the barrier keeps its steps' outputs. For ever if `None`.
 
-    It must be at most half of the node's `retention_ms`, and longer than the age of any backup of
-    the node that you may restore.
+    It is 3 days by default, and half of the node's `retention_ms` at most. The rows themselves are
+    deleted 14 days later.
     """
 
 
@@ -65,7 +65,7 @@ class _Base:
         health_address: str | None = None,
         around_call: CallHook | None = None,
         describe_error: DescribeError | None = None,
-        remove_barrier_rows_after: Duration | None = None,
+        remove_barrier_rows_after: Duration | None = "3d",
         **unknown: object,
     ) -> None:
         if unknown:
@@ -79,7 +79,8 @@ class _Base:
         own_link, old_rows = link.blocking_copy(), None
         if remove_barrier_rows_after is not None:
             after = durations.to_seconds(remove_barrier_rows_after, "remove_barrier_rows_after")
-            old_rows = OldRows(own_link, self._functions, after)
+            if self._functions.barrier_sources:
+                old_rows = OldRows(own_link, self._functions, after)
         self._dispatcher = Dispatcher(
             own_link, self._functions, concurrency, seconds, address, old_rows
         )

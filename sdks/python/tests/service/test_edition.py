@@ -84,24 +84,24 @@ def test_a_route_registers_without_the_node(handfast_node, db):
         assert steps.register(hf) == []
 
 
-@pytest.mark.parametrize("edition", [None, 2027])
-def test_a_worker_keeps_the_barriers_rows(node, db, edition):
-    with Handfast(node.url, edition=edition) as hf:
-        worker = hf.worker(saga_with_a_step("order"), database=db.connect)
+def test_a_worker_keeps_the_barriers_outputs_only_on_request(node, db):
+    with Handfast(node.url) as hf:
+        saga = saga_with_a_step("order")
+        worker = hf.worker(saga, database=db.connect, remove_barrier_rows_after=None)
     assert worker._dispatcher._old_rows is None
 
 
-@pytest.mark.parametrize("retention_days", [7, 1])
-def test_old_rows_go_unless_the_node_forgets_sooner(db, caplog, monkeypatch, retention_days):
+@pytest.mark.parametrize(("retention_days", "age"), [(7, "73h"), (1, "13h")])
+def test_old_rows_are_blanked_before_the_node_forgets(db, monkeypatch, retention_days, age):
     monkeypatch.setattr(old_rows, "_PASSES_PER_PERIOD", 10**9)
     monkeypatch.setattr(old_rows, "_SECONDS_BETWEEN_PASSES_MIN", 0.01)
     saga, kept = saga_with_a_step("order"), {"retention_ms": retention_days * DAY * 1000}
-    with SagaTest(saga, settings=kept, database=db.connect, remove_barrier_rows_after="3d") as test:
+    with SagaTest(saga, settings=kept, database=db.connect) as test:
         test.hf.start_saga(saga, gid="a")
-        assert test.settle("a")["state"] == "committed" and rows_of(db) == 1
-        test.advance("73h")
-        eventually(lambda: "old rows are not removed" in caplog.text or rows_of(db) == 0)
-    assert rows_of(db) == (0 if retention_days == 7 else 1)
+        assert test.settle("a")["state"] == "committed"
+        test.advance(age)
+        eventually(lambda: db.run(f"SELECT 1 FROM handfast_barrier WHERE seen_ms > {10**15}"))
+    assert rows_of(db) == 1
 
 
 def optional_card(name, condition):

@@ -29,7 +29,7 @@ const UNAWAITED = "a Promise: await it";
 /** A value lacks a field whose default differs each time. */
 export class GeneratedDefault extends SchemaMismatch {}
 
-/** Marks an output that was too long or has no JSON. The node has nothing of it, or a part. */
+/** Marks an output that was too long, has no JSON, or was blanked. A part may be left. */
 export const OMITTED = "handfast.omitted";
 
 /** Whether an output, or that of one item in a list of outputs, is not whole. */
@@ -41,7 +41,8 @@ export function isOmitted(output: unknown): boolean {
 /** Why such an output cannot be read, with the cure. */
 export function omittedMessage(name: string): string {
   const cure = "return at most 64 KiB of plain data, such as an id";
-  return `the output of \`${name}\` was too long to keep, or has no JSON: ${cure}`;
+  const blanked = "After a restore, the barrier may have blanked it";
+  return `the output of \`${name}\` was too long to keep, or has no JSON: ${cure}. ${blanked}`;
 }
 
 /** Also a query of Prisma or Drizzle, which starts only when it is awaited. */

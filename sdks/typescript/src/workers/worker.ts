@@ -18,7 +18,7 @@ import { runAttempt } from "./attempt.js";
 import { awaitDecidedRuns } from "./decided-runs.js";
 import { HealthServer } from "./health.js";
 import { LEASES_MAX, PAUSE_MS_MAX, WorkerLink, takeByStep } from "./link.js";
-import { keepRemovingOldRows } from "./old-rows.js";
+import { BLANK_AFTER_MS, keepRemovingOldRows } from "./old-rows.js";
 import { Reporter } from "./reporter.js";
 import { RunningFunctions, describeCall } from "./running.js";
 import {
@@ -48,9 +48,8 @@ export interface WorkerOptions {
   /** Gives the text that the node gets for a function's error, in place of its message. */
   readonly describeError?: DescribeError;
   /**
-   * How long after a run's end the barrier keeps its steps' rows, which hold their outputs. At most
-   * half of the node's `retention_ms`. By default they stay for ever, because a node that is
-   * restored from a backup needs them to repeat no step.
+   * How long after a run's end the barrier keeps its steps' outputs: 3 days by default, and half of
+   * the node's `retention_ms` at most. The rows are deleted 14 days later. `Infinity` keeps both.
    */
   readonly removeBarrierRowsAfterMs?: number;
 }
@@ -94,7 +93,7 @@ export class Worker implements AsyncDisposable {
       concurrency,
       checkGrace(graceMs),
     ];
-    const afterMs = (this.#removeRowsAfterMs = options.removeBarrierRowsAfterMs ?? Infinity);
+    const afterMs = (this.#removeRowsAfterMs = options.removeBarrierRowsAfterMs ?? BLANK_AFTER_MS);
     if (afterMs !== Infinity && (!Number.isSafeInteger(afterMs) || afterMs < 0)) {
       throw new TypeError("`removeBarrierRowsAfterMs` must be a whole number from 0, or Infinity");
     }

@@ -23,9 +23,20 @@ DELETE FROM handfast_barrier WHERE (gid, branch) IN
     ORDER BY seen_ms LIMIT $2 FOR UPDATE SKIP LOCKED) RETURNING calls;
 
 -- name: keys_after
--- Parameters: a gid, the most rows. A worker asks the node which of these rows it may remove.
-SELECT gid, branch FROM handfast_barrier WHERE gid > $1 ORDER BY gid, branch LIMIT $2;
+-- Parameters: the range of `seen_ms`; the `seen_ms`, gid and branch of the last row that was read;
+-- the most rows. A worker asks the node which of these rows it may blank or delete.
+SELECT seen_ms, gid, branch FROM handfast_barrier
+    WHERE seen_ms >= $1 AND seen_ms < $2 AND (seen_ms, gid, branch) > ($3, $4, $5)
+    ORDER BY seen_ms, gid, branch LIMIT $6;
+
+-- name: blank
+-- Parameters: the mark of a missing output, 10^15 plus the time in ms, gid, branch. That `seen_ms`
+-- keeps blanked rows apart in the index, and from `prune`.
+UPDATE handfast_barrier SET
+    begun_answer = CASE WHEN begun_answer NOT IN ('', 'null') THEN $1 ELSE begun_answer END,
+    ended_answer = CASE WHEN ended IS NULL THEN ended_answer END,
+    seen_ms = $2 WHERE gid = $3 AND branch = $4;
 
 -- name: remove
--- Parameters: gid, branch.
-DELETE FROM handfast_barrier WHERE gid = $1 AND branch = $2;
+-- Parameters: gid, branch. A row that was called since its blanking stays.
+DELETE FROM handfast_barrier WHERE gid = $1 AND branch = $2 AND seen_ms >= 1000000000000000;

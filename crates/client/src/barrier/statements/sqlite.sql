@@ -22,9 +22,21 @@ DELETE FROM handfast_barrier WHERE rowid IN
     (SELECT rowid FROM handfast_barrier WHERE seen_ms < ? ORDER BY seen_ms LIMIT ?);
 
 -- name: keys_after
--- Parameters: a gid, the most rows. A worker asks the node which of these rows it may remove.
-SELECT gid, branch FROM handfast_barrier WHERE gid > ? ORDER BY gid, branch LIMIT ?;
+-- Parameters: the range of `seen_ms`; the `seen_ms`, gid and branch of the last row that was read;
+-- the most rows. A worker asks the node which of these rows it may blank or delete.
+SELECT seen_ms, gid, branch FROM handfast_barrier
+    WHERE seen_ms >= ? AND seen_ms < ? AND (seen_ms, gid, branch) > (?, ?, ?)
+    ORDER BY seen_ms, gid, branch LIMIT ?;
+
+-- name: blank
+-- Parameters: the mark of a missing output, 10^15 plus the time in ms, gid, branch. That `seen_ms`
+-- keeps blanked rows apart in the index, and from `prune`.
+UPDATE handfast_barrier SET
+    begun_answer = CASE WHEN CAST(begun_answer AS TEXT) NOT IN ('', 'null')
+        THEN ? ELSE begun_answer END,
+    ended_answer = CASE WHEN ended IS NULL THEN ended_answer END,
+    seen_ms = ? WHERE gid = ? AND branch = ?;
 
 -- name: remove
--- Parameters: gid, branch.
-DELETE FROM handfast_barrier WHERE gid = ? AND branch = ?;
+-- Parameters: gid, branch. A row that was called since its blanking stays.
+DELETE FROM handfast_barrier WHERE gid = ? AND branch = ? AND seen_ms >= 1000000000000000;

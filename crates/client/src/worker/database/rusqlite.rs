@@ -11,8 +11,8 @@ use rusqlite::{Connection, TransactionBehavior};
 use tokio::task::spawn_blocking;
 
 use super::{
-    Attempt, BarrierTable, Context, Data, Failure, Function, RowKey, Running, Work, behind_barrier,
-    read_own_output, result_of,
+    Attempt, BLANKED_OUTPUT, BarrierTable, Context, Data, Failure, Function, RowKey, Running, Work,
+    behind_barrier, read_own_output, result_of,
 };
 use crate::{
     barrier::{self, Dialect, blocking, sql::SQLITE},
@@ -117,20 +117,36 @@ impl BarrierTable for SharedConnection {
         }))
     }
 
-    fn keys_after(&self, gid: String, most: i64) -> BoxFuture<'_, Result<Vec<RowKey>, Failure>> {
+    fn keys_after(
+        &self,
+        last: RowKey,
+        until_ms: i64,
+        most: i64,
+    ) -> BoxFuture<'_, Result<Vec<RowKey>, Failure>> {
         Box::pin(with_connection(Arc::clone(self), move |connection| {
             let mut select = connection.prepare(SQLITE.keys_after)?;
-            let keys = select.query_map((gid, most), |row| {
-                Ok(RowKey { gid: row.get(0)?, branch: row.get(1)? })
+            let values = (last.seen_ms, until_ms, last.seen_ms, last.gid, last.branch, most);
+            let keys = select.query_map(values, |row| {
+                Ok(RowKey { seen_ms: row.get(0)?, gid: row.get(1)?, branch: row.get(2)? })
             })?;
             Ok(keys.collect::<Result<_, _>>()?)
+        }))
+    }
+
+    fn blank(&self, rows: Vec<RowKey>, seen_ms: i64) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(with_connection(Arc::clone(self), move |connection| {
+            let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+            for RowKey { gid, branch, .. } in rows {
+                tx.execute(SQLITE.blank, (BLANKED_OUTPUT, seen_ms, gid, branch))?;
+            }
+            Ok(tx.commit()?)
         }))
     }
 
     fn remove(&self, rows: Vec<RowKey>) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(with_connection(Arc::clone(self), move |connection| {
             let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-            for RowKey { gid, branch } in rows {
+            for RowKey { gid, branch, .. } in rows {
                 tx.execute(SQLITE.remove, (gid, branch))?;
             }
             Ok(tx.commit()?)

@@ -8,8 +8,8 @@ use sqlx::{
 };
 
 use super::{
-    Attempt, BarrierTable, Driver, Failure, PROBE_TABLE, RowKey, Running, Work, behind_barrier,
-    result_of,
+    Attempt, BLANKED_OUTPUT, BarrierTable, Driver, Failure, PROBE_TABLE, RowKey, Running, Work,
+    behind_barrier, result_of,
 };
 use crate::{barrier::sql, wire::Isolation};
 
@@ -79,24 +79,39 @@ macro_rules! driver {
 
             fn keys_after(
                 &self,
-                gid: String,
+                last: RowKey,
+                until_ms: i64,
                 most: i64,
             ) -> BoxFuture<'_, Result<Vec<RowKey>, Failure>> {
                 Box::pin(async move {
+                    let select = query($sql.keys_after).bind(last.seen_ms).bind(until_ms);
+                    let select = select.bind(last.seen_ms).bind(last.gid).bind(last.branch);
                     let mut keys = Vec::new();
-                    for row in query($sql.keys_after).bind(gid).bind(most).fetch_all(self).await? {
+                    for row in select.bind(most).fetch_all(self).await? {
+                        let seen_ms = row.try_get::<i64, _>(0_usize)?;
                         // MySQL calls a text with a binary collation binary.
                         let text = |column: usize| row.try_get_unchecked::<String, _>(column);
-                        keys.push(RowKey { gid: text(0)?, branch: text(1)? });
+                        keys.push(RowKey { seen_ms, gid: text(1)?, branch: text(2)? });
                     }
                     Ok(keys)
+                })
+            }
+
+            fn blank(&self, rows: Vec<RowKey>, seen_ms: i64) -> BoxFuture<'_, Result<(), Failure>> {
+                Box::pin(async move {
+                    let mut tx = self.begin_with($begin).await?;
+                    for RowKey { gid, branch, .. } in rows {
+                        let update = query($sql.blank).bind(BLANKED_OUTPUT).bind(seen_ms);
+                        update.bind(gid).bind(branch).execute(&mut *tx).await?;
+                    }
+                    Ok(tx.commit().await?)
                 })
             }
 
             fn remove(&self, rows: Vec<RowKey>) -> BoxFuture<'_, Result<(), Failure>> {
                 Box::pin(async move {
                     let mut tx = self.begin_with($begin).await?;
-                    for RowKey { gid, branch } in rows {
+                    for RowKey { gid, branch, .. } in rows {
                         query($sql.remove).bind(gid).bind(branch).execute(&mut *tx).await?;
                     }
                     Ok(tx.commit().await?)

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use tokio_postgres::{Client, IsolationLevel, types::Type};
+use tokio_postgres::{
+    Client, IsolationLevel,
+    types::{ToSql, Type},
+};
 
 use super::{
-    Attempt, BarrierTable, CREATE_IN_POSTGRES, Driver, Failure, PROBE_TABLE, RowKey, Running, Work,
-    behind_barrier, result_of,
+    Attempt, BLANKED_OUTPUT, BarrierTable, CREATE_IN_POSTGRES, Driver, Failure, PROBE_TABLE,
+    RowKey, Running, Work, behind_barrier, result_of,
 };
 use crate::{barrier::sql::POSTGRES, wire::Isolation};
 
@@ -68,14 +71,45 @@ impl BarrierTable for PostgresPool {
         })
     }
 
-    fn keys_after(&self, gid: String, most: i64) -> BoxFuture<'_, Result<Vec<RowKey>, Failure>> {
+    fn keys_after(
+        &self,
+        last: RowKey,
+        until_ms: i64,
+        most: i64,
+    ) -> BoxFuture<'_, Result<Vec<RowKey>, Failure>> {
         Box::pin(async move {
             let mut connection = (self.0)().await?;
-            let client = connection.client();
-            let rows = client
-                .query_typed(POSTGRES.keys_after, &[(&gid, Type::TEXT), (&most, Type::INT8)])
-                .await?;
-            Ok(rows.iter().map(|row| RowKey { gid: row.get(0), branch: row.get(1) }).collect())
+            let values: [(&(dyn ToSql + Sync), Type); 6] = [
+                (&last.seen_ms, Type::INT8),
+                (&until_ms, Type::INT8),
+                (&last.seen_ms, Type::INT8),
+                (&last.gid, Type::TEXT),
+                (&last.branch, Type::TEXT),
+                (&most, Type::INT8),
+            ];
+            let rows = connection.client().query_typed(POSTGRES.keys_after, &values).await?;
+            let mut keys = Vec::new();
+            for row in rows {
+                keys.push(RowKey { seen_ms: row.get(0), gid: row.get(1), branch: row.get(2) });
+            }
+            Ok(keys)
+        })
+    }
+
+    fn blank(&self, rows: Vec<RowKey>, seen_ms: i64) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            let mut connection = (self.0)().await?;
+            let tx = connection.client().transaction().await?;
+            for RowKey { gid, branch, .. } in &rows {
+                let values: [(&(dyn ToSql + Sync), Type); 4] = [
+                    (&BLANKED_OUTPUT, Type::BYTEA),
+                    (&seen_ms, Type::INT8),
+                    (gid, Type::TEXT),
+                    (branch, Type::TEXT),
+                ];
+                tx.query_typed(POSTGRES.blank, &values).await?;
+            }
+            Ok(tx.commit().await?)
         })
     }
 
@@ -83,7 +117,7 @@ impl BarrierTable for PostgresPool {
         Box::pin(async move {
             let mut connection = (self.0)().await?;
             let tx = connection.client().transaction().await?;
-            for RowKey { gid, branch } in &rows {
+            for RowKey { gid, branch, .. } in &rows {
                 tx.query_typed(POSTGRES.remove, &[(gid, Type::TEXT), (branch, Type::TEXT)]).await?;
             }
             Ok(tx.commit().await?)

@@ -40,6 +40,10 @@ use crate::{
 const ASKED_MAX: usize = 100;
 /// Most pages of open transactions that one report reads to find the held ones.
 const PAGES_MAX: usize = 20;
+/// Workers keep the rows of their barriers for this many days after they have blanked them, which
+/// is after their run's end. `handfast barrier prune` wants the same age.
+const BARRIER_ROWS_KEPT_DAYS: u64 = 14;
+const DAY_MS: u64 = 86_400_000;
 /// The warning about a run that was open at the loss. No resource can tell what the log lacks of
 /// it.
 const UNLISTED: &str = "it was open at the loss, so it may have steps and deliveries that the log \
@@ -114,6 +118,7 @@ impl Recovery {
         command: &Command,
     ) -> Result<HeldCommandVerdict, Rejected> {
         self.check_later_tries(gid, command).await?;
+        self.check_barriers_remember(gid, command).await?;
         let Some(known) = self.held_undecided(gid, command).await? else {
             return Ok(HeldCommandVerdict::AsUsual);
         };
@@ -158,6 +163,45 @@ impl Recovery {
         let committed = committed.iter().map(|(_, id)| id.index).collect();
         let found = LostCommit { run: known.run, evidence, was_open, committed, added };
         Ok(HeldCommandVerdict::Commit(found))
+    }
+
+    /// Refuses a plain retry if the run may have ended so long ago that its rows in the barriers
+    /// are deleted. Its calls would then take effect twice. An operator who names a branch has
+    /// checked that.
+    async fn check_barriers_remember(&self, gid: &str, command: &Command) -> Result<(), Rejected> {
+        if !matches!(command, Command::Retry { branch: None, .. }) {
+            return Ok(());
+        }
+        let Some(known) = self.runs.held(gid).await? else { return Ok(()) };
+        let may_call =
+            |at: Index| known.is_called(at) && (known.decision.is_none() || known.is_pending(at));
+        if known.finished || !(0..).take(known.branches.len()).any(may_call) {
+            return Ok(());
+        }
+        let oldest_ms = self.runs.now_ms().saturating_sub(BARRIER_ROWS_KEPT_DAYS * DAY_MS);
+        if self.was_unfinished_at(gid, oldest_ms).await? {
+            return Ok(());
+        }
+        Err(Rejected::WrongState(format!(
+            "the lost period began more than {BARRIER_ROWS_KEPT_DAYS} days ago, so the barriers \
+             may have forgotten its calls, and a retry could run them twice. Check its \
+             participants, and `tx resolve` what is done. Then name a branch, as in `tx retry \
+             {gid} BRANCH`, to confirm that you have checked"
+        )))
+    }
+
+    /// Whether the log shows that a held run had not ended before this time: it has a record that
+    /// is as new, and from before the loss. That of any run will do, since this one may have waited
+    /// for weeks.
+    async fn was_unfinished_at(&self, gid: &str, at_ms: u64) -> Result<bool, Rejected> {
+        let loss = self.runs.loss().position();
+        let entries = self.runs.entries(gid).await?;
+        if entries.iter().any(|entry| Some(entry.position) <= loss && entry.at_ms >= at_ms) {
+            return Ok(true);
+        }
+        let query = ListQuery { before: loss, limit: 1, ..ListQuery::default() };
+        let last = self.runs.read(move |reader| reader.list(&query)).await?;
+        Ok(last.lines.first().is_some_and(|line| line.changed_at_ms >= at_ms))
     }
 
     /// The transaction, if it is held, may have committed without the log's knowledge, and the

@@ -202,19 +202,33 @@ pub enum WorkerStopReason {
     Lost,
 }
 
-/// Asks which rows of a worker's barrier no call needs any more.
+/// Asks which rows of its barrier a worker may blank or delete.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct EndedStepsQuery {
-    /// The names of the worker's sagas, without versions. Only their functions are returned.
+    /// What the worker will do with the rows. Without it, none is returned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub purpose: Option<RowPurpose>,
+    /// The names of the worker's sagas, without versions. Only their functions' rows are blanked.
     pub sagas: Vec<String>,
-    /// Only the steps of runs that ended at least this long ago. It must be at most half of the
-    /// node's `retention_ms`, because the node cannot vouch for a run that it has forgotten.
+    /// Only the rows of runs that ended at least this long ago, or are erased, are blanked.
     pub ended_for_ms: u64,
     /// At most 200 rows.
     pub rows: Vec<BarrierRow>,
+}
+
+/// What a worker does with old rows of its barrier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum RowPurpose {
+    /// It removes their outputs, and keeps the rows.
+    Blank,
+    /// It deletes them. They were blanked at least 14 days ago.
+    Delete,
 }
 
 /// The key of a row in the table `handfast_barrier`.
@@ -229,13 +243,16 @@ pub struct BarrierRow {
     pub branch: String,
 }
 
-/// The rows that a worker may delete.
+/// The rows that a worker may blank or delete.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct EndedSteps {
     /// Those of the request's rows whose runs have ended.
     pub rows: Vec<BarrierRow>,
+    /// The request's time, or half of the node's `retention_ms` if that is shorter. A worker must
+    /// ask more often than that, because the node cannot vouch for a run that it has forgotten.
+    pub ended_for_ms: u64,
 }
 
 /// The workers, and the calls that wait for them.

@@ -265,7 +265,10 @@ class Function:
         for name in sorted(stored.keys() & self._hints.keys()):
             what = "its step's output" if name == "output" else f"the output of `{name}`"
             if values.is_omitted(stored[name]):
-                detail = f"{what} was too long to be kept: return a reference to it"
+                detail = (
+                    f"{what} was too long to be kept: return a reference to it. After a restore, "
+                    "the barrier may have blanked it"
+                )
                 raise self._cannot_run("missing_output", detail)
             if name == "output" and lost_parts.is_marked(stored[name]):
                 detail = f"JSON could not hold {what}, or a part of it: return plain data"

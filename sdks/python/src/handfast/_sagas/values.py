@@ -17,7 +17,7 @@ from . import defaults, losses, lossless, secret_values
 _NARROW_FORMATS = ("time", "duration")
 
 OMITTED = "handfast.omitted"
-"""The field that marks an output of which a part, or all, was too long to be kept."""
+"""The field that marks an output that was blanked, or of which a part was too long to keep."""
 
 
 class Reader(NamedTuple):

@@ -1,12 +1,14 @@
-"""Removes the barrier's rows of a worker's steps, once the node says that their runs have ended.
+"""Blanks the outputs in the barrier's rows of a worker's steps, once their runs have ended.
 
-The rows hold the steps' outputs, and those often have personal data.
+Outputs often have personal data. The rows stay for two more weeks, so that a node that is restored
+from a backup repeats no step.
 """
 
 from __future__ import annotations
 
 import logging
 import threading
+import time
 from typing import Any
 
 from .. import wire
@@ -14,62 +16,94 @@ from .._io import block
 from .._link.node_calls import Link, escape
 from .executor import Executor
 from .functions import Functions
+from .results import OMITTED_OUTPUT
 
 _log = logging.getLogger("handfast")
 
-# The node's limit for one request. So few rows are also deleted without a long lock.
+# The node's limit for one request. So few rows are also changed without a long lock.
 _BATCH_ROWS = 200
+# The `seen_ms` of a blanked row is this plus the time of its blanking.
+_BLANKED_BASE_MS = 10**15
+# The node relies on this time when it lets a run continue after a restore.
+_BLANKED_ROWS_KEPT_MS = 14 * 86_400_000
 _SECONDS_BETWEEN_BATCHES = 0.05
-# A row outlives its time by at most a quarter.
+# An output outlives its time by at most a quarter.
 _PASSES_PER_PERIOD = 4
 _SECONDS_BETWEEN_PASSES_MIN = 1.0
-_SECONDS_AFTER_FAILURE_MAX = 60.0
+# After a failure, and after the start, so that a worker that keeps crashing reads no table.
+_SHORT_PAUSE_SECONDS = 60.0
+_PURPOSES: tuple[wire.RowPurpose, ...] = ("blank", "delete")
 
 
 class OldRows:
-    """`after` is the time in seconds for which rows outlive their run."""
+    """`after` is the time in seconds for which outputs outlive their run."""
 
     def __init__(self, link: Link, functions: Functions, after: float) -> None:
         self._link, self._functions, self._after = link, functions, after
         self.is_stopped = threading.Event()
 
     def keep_removing(self, executor: Executor) -> None:
-        pause = 0.0
+        pause = min(self._after / _PASSES_PER_PERIOD, _SHORT_PAUSE_SECONDS)
         while not self.is_stopped.wait(min(pause, threading.TIMEOUT_MAX)):
-            pause = max(self._after / _PASSES_PER_PERIOD, _SECONDS_BETWEEN_PASSES_MIN)
+            pause = self._after / _PASSES_PER_PERIOD
             for source in self._functions.barrier_sources:
                 try:
-                    self._remove_ended(executor, source)
+                    for purpose in _PURPOSES:
+                        period = self._pass(executor, source, purpose)
+                        pause = min(pause, period / _PASSES_PER_PERIOD)
                 except Exception as error:
                     if not self.is_stopped.is_set():
-                        _log.warning("the barrier's old rows are not removed: %s", error)
-                    pause = min(pause, _SECONDS_AFTER_FAILURE_MAX)
+                        _log.warning("the barrier's old outputs or rows stay: %s", error)
+                    pause = min(pause, _SHORT_PAUSE_SECONDS)
+            pause = max(pause, _SECONDS_BETWEEN_PASSES_MIN)
 
-    def _remove_ended(self, executor: Executor, source: Any) -> None:
-        """One pass over a table."""
-        last_gid = ""
+    def _pass(self, executor: Executor, source: Any, purpose: wire.RowPurpose) -> float:
+        """Returns `after`, or the shorter time that the node uses in its place."""
+
+        def run(statement: str, calls: list[list[Any]]) -> list[Any]:
+            if not calls:
+                return []
+            rows: list[Any] = executor.run(
+                source, self._functions.run_sql(source, statement, calls)
+            )
+            return rows
+
+        seen_ms, until_ms = 0, _BLANKED_BASE_MS
+        if purpose == "delete":
+            seen_ms, until_ms = _BLANKED_BASE_MS, _blanked_now() - _BLANKED_ROWS_KEPT_MS
+        gid = branch = ""
         while not self.is_stopped.wait(_SECONDS_BETWEEN_BATCHES):
-            read = [[last_gid, _BATCH_ROWS]]
-            found = executor.run(source, self._functions.run_sql(source, "keys_after", read))
+            found = run("keys_after", [[seen_ms, until_ms, seen_ms, gid, branch, _BATCH_ROWS]])
             rows: list[wire.BarrierRow] = [
-                {"gid": _text(gid), "branch": _text(branch)} for gid, branch in found
+                {"gid": _text(row[1]), "branch": _text(row[2])} for row in found
             ]
-            if not rows:
-                return
-            # The last gid may have further rows, so it begins the next batch, unless it is alone.
-            if len(rows) == _BATCH_ROWS and rows[0]["gid"] != rows[-1]["gid"]:
-                rows = [row for row in rows if row["gid"] != rows[-1]["gid"]]
-            last_gid = rows[-1]["gid"]
-            if keys := [[row["gid"], row["branch"]] for row in self._ended(rows)]:
-                executor.run(source, self._functions.run_sql(source, "remove", keys))
+            ended = self._ask_node(purpose, rows)
+            keys = [[row["gid"], row["branch"]] for row in ended["rows"]]
+            if purpose == "blank":
+                run("blank", [[OMITTED_OUTPUT.encode(), _blanked_now(), *key] for key in keys])
+            else:
+                run("remove", keys)
+            if len(rows) < _BATCH_ROWS:
+                return ended["ended_for_ms"] / 1000
+            seen_ms, gid, branch = found[-1][0], rows[-1]["gid"], rows[-1]["branch"]
+        return self._after
 
-    def _ended(self, rows: list[wire.BarrierRow]) -> list[wire.BarrierRow]:
+    def _ask_node(self, purpose: wire.RowPurpose, rows: list[wire.BarrierRow]) -> wire.EndedSteps:
         sagas = self._functions.sagas
         path = f"/v1/workers/{escape(sagas[0].resource)}/ended-steps"
-        names = sorted({saga.name for saga in sagas})
-        query = {"sagas": names, "ended_for_ms": round(self._after * 1000), "rows": rows}
+        query: wire.EndedStepsQuery = {
+            "purpose": purpose,
+            "sagas": sorted({saga.name for saga in sagas}),
+            "ended_for_ms": round(self._after * 1000),
+            "rows": rows,
+        }
         ended: wire.EndedSteps = block(self._link.json("POST", path, query, reads=True))
-        return ended["rows"]
+        return ended
+
+
+def _blanked_now() -> int:
+    """The `seen_ms` of a row that is blanked now."""
+    return _BLANKED_BASE_MS + time.time_ns() // 1_000_000
 
 
 def _text(column: str | bytes) -> str:

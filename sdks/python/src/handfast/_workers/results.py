@@ -19,7 +19,7 @@ Result = dict[str, Any]
 
 NOT_STARTED: Result = {"outcome": "not_started"}
 
-_OMITTED_OUTPUT = json.dumps({OMITTED: True})
+OMITTED_OUTPUT = json.dumps({OMITTED: True})
 _OUTPUT_BYTES_MAX = 256 << 10
 _EXCEPTION_BYTES_MAX = 3000
 _TYPE_BYTES_MAX = 100
@@ -31,7 +31,7 @@ _LIBRARIES = tuple(sysconfig.get_path(name) + os.sep for name in ("stdlib", "pur
 
 
 def done(output: bytes) -> Result:
-    body = _OMITTED_OUTPUT if len(output) > _OUTPUT_BYTES_MAX else output.decode()
+    body = OMITTED_OUTPUT if len(output) > _OUTPUT_BYTES_MAX else output.decode()
     return {"outcome": "done", "body": body or "null"}
 
 
@@ -73,8 +73,8 @@ def retry_later(later: RetryLater, describe: DescribeError | None = None) -> Res
 
 def substitute(result: Result, why: str) -> Result | None:
     """What is still true, and shorter, if the node or a proxy has refused to read `result`."""
-    if result["outcome"] == "done" and result["body"] != _OMITTED_OUTPUT:
-        return {"outcome": "done", "body": _OMITTED_OUTPUT}
+    if result["outcome"] == "done" and result["body"] != OMITTED_OUTPUT:
+        return {"outcome": "done", "body": OMITTED_OUTPUT}
     if result["outcome"] == "refused":
         return failed(RuntimeError(f"the function's refusal could not be reported: {why}"))
     return None

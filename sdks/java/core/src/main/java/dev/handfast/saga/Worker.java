@@ -42,7 +42,7 @@ public final class Worker implements AutoCloseable {
 
   private int concurrency = DEFAULT_CONCURRENCY;
   private Duration grace;
-  private Duration removeRowsAfter;
+  private Duration removeRowsAfter = OldRows.BLANK_AFTER;
 
   private InetSocketAddress healthAddress;
   // Null before a start, and after `close`.
@@ -95,8 +95,8 @@ public final class Worker implements AutoCloseable {
   }
 
   /**
-   * Sets how long after a run's end the barrier keeps its steps' rows, which hold their outputs. It
-   * must be at most half of the node's {@code retention_ms}. By default, they stay.
+   * Sets how long after a run's end the barrier keeps its steps' outputs: 3 days by default, and
+   * half of the node's {@code retention_ms} at most. The rows themselves are deleted 14 days later.
    */
   public synchronized Worker removeBarrierRowsAfter(Duration time) {
     checkNotStarted();
@@ -104,11 +104,10 @@ public final class Worker implements AutoCloseable {
       throw new IllegalArgumentException("the time to keep the barrier's rows cannot be negative");
     }
     removeRowsAfter = time;
-
     return this;
   }
 
-  /** Keeps the barrier's rows, which is the default. */
+  /** Keeps the barrier's rows for ever, with their outputs. */
   public synchronized Worker keepBarrierRows() {
     checkNotStarted();
     removeRowsAfter = null;

@@ -91,7 +91,7 @@ final class WorkerCall {
     if (response.status() == 200) {
       WorkerResult done = WorkerResult.done(lease(), response.body());
       if (done.isOmitted()) {
-        LOG.log(Level.WARNING, this + " is done, but its output is too long to be kept");
+        LOG.log(Level.WARNING, this + " is done, but its output is too long, or blanked");
       }
       return done;
     } else if (response.status() == 409) {

@@ -315,9 +315,9 @@ public record HandfastProperties(
    * @param concurrency how many functions run at once
    * @param grace how long a shutdown waits before it interrupts the functions; no limit by default
    * @param healthAddress the HOST:PORT at which it serves /livez and /readyz; none by default
-   * @param removeBarrierRowsAfter how long after a run's end the barrier keeps its steps' rows; for
-   *     ever by default
-   * @param keepBarrierRows whether those rows stay, whatever that time says
+   * @param removeBarrierRowsAfter how long after a run's end the barrier keeps its steps' outputs;
+   *     3 days by default. The rows themselves are deleted 14 days later
+   * @param keepBarrierRows whether rows and outputs stay, whatever that time says
    */
   public record Worker(
       @DefaultValue("true") boolean enabled,

@@ -13,11 +13,12 @@ public final class Outputs {
   /** An output that is not null for a condition, and is null for a function. */
   public static final Map<String, Object> NOTHING = Map.of("handfast.nothing", true);
 
-  /** The JSON that is sent in the place of an output that is too long, or has no JSON. */
+  /** The JSON that is sent in the place of an output that is too long, blanked or no JSON. */
   public static final String OMITTED = "{\"handfast.omitted\":true}";
 
   public static final String WHY_OMITTED =
-      "the output was too long to be kept, or had no JSON: store it elsewhere, and return its key";
+      "the output was too long to be kept, or had no JSON: store it elsewhere, and return its key."
+          + " After a restore, the barrier may have blanked it";
 
   private static final String RESPONSE_ENTITY = "org.springframework.http.ResponseEntity";
 

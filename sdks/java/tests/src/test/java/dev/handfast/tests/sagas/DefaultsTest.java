@@ -251,28 +251,25 @@ class DefaultsTest extends WorkerTestBase {
     assertThrows(UnreachableException.class, Worker.of(off, plain)::start);
   }
 
-  private static boolean isRemovingRows() {
+  private static List<Thread> blankingThreads() {
     return Thread.getAllStackTraces().keySet().stream()
-        .anyMatch(thread -> thread.getName().contains("old-rows"));
+        .filter(thread -> thread.getName().contains("old-rows"))
+        .toList();
   }
 
   @Test
-  void oldRowsAreRemovedOnlyOnRequest() throws SQLException {
+  void oldRowsAreBlankedUnlessTheyAreKept() throws SQLException {
     TestDatabase database = TestDatabase.postgres(0);
     plain.transaction("open", Database.of(database.pool()), (db, call) -> {});
-    // Other tests' workers have closed, and their threads are ending.
-    awaitTrue(() -> !isRemovingRows());
-    Worker keeping = Worker.of(builder().edition(2027).build(), plain).start();
+    // Those of other tests' workers may still be ending.
+    List<Thread> others = blankingThreads();
+    Worker keeping = Worker.of(hf, plain).keepBarrierRows().start();
     try (keeping) {
-      plain.run(hf, name, JOB);
-      assertFalse(isRemovingRows());
+      assertTrue(others.containsAll(blankingThreads()));
     }
-    node.advance(Duration.ofDays(3).plusHours(1));
-    String rows = "SELECT count(*) FROM handfast_barrier";
-    assertEquals(1, database.number(rows));
-    Worker removing = Worker.of(hf, plain).removeBarrierRowsAfter(Duration.ofDays(3)).start();
-    try (removing) {
-      awaitTrue(() -> database.number(rows) == 0);
+    Worker blanking = Worker.of(hf, plain).start();
+    try (blanking) {
+      assertFalse(others.containsAll(blankingThreads()));
     }
   }
 }
