@@ -20,6 +20,8 @@
 //! For two-phase messages, [`mark`] writes such a row in the local transaction that belongs to the
 //! message. [`ask`] answers Handfast's question whether that transaction has committed.
 //!
+//! With axum, the router needs a `signature::SignatureLayer`, or else the barrier refuses to work.
+//!
 //! `handfast barrier schema` prints the statements that create the table. It must be in the
 //! database that the work changes. See `docs/barrier.md` for more.
 //!
@@ -83,6 +85,8 @@ pub use self::{
 pub const ANSWER_BYTES_MAX: usize = 64 * 1024;
 /// The maximum number of branches that one [`prune`] deletes.
 pub const PRUNE_MAX: u64 = 1_000;
+/// The `seen_ms` of a row whose outputs a worker has blanked is this plus the time of the blanking.
+pub const BLANKED_BASE_MS: i64 = 1_000_000_000_000_000;
 /// Stands in `ended_answer` while a step's work runs, so a later call sees it only if that work has
 /// committed by itself. All SDKs know it.
 pub(crate) const UNFINISHED: &[u8] = b"unfinished";
@@ -190,6 +194,12 @@ pub enum Error {
     /// The table contains a state that this version does not know.
     #[error("the barrier's table holds an unknown state `{0}`")]
     UnknownState(String),
+    /// The call comes from the extractor of axum, and nothing has checked who has sent it.
+    #[error(
+        "the call's signature is not checked: add `SignatureLayer::new(verifier)` to the router, \
+         or `SignatureLayer::unsigned()` if only Handfast can reach this service"
+    )]
+    Unverified,
 }
 
 /// A connection of a database driver.
@@ -291,6 +301,9 @@ pub(crate) enum Claim {
 
 /// Locks the row of a call, and decides whether its work runs.
 pub(crate) async fn claim<T: Transaction>(call: &Call, tx: &mut T) -> Result<Claim, Error> {
+    if call.signature_check.as_ref().is_some_and(|check| check.0.get().is_none()) {
+        return Err(Error::Unverified);
+    }
     let mut row = tx.claim(call, call.seen_ms()).await?;
     if row.ended.is_none() && row.ended_answer.as_deref() == Some(UNFINISHED) {
         let (gid, branch) = (call.gid().into(), call.branch().into());

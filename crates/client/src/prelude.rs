@@ -14,6 +14,8 @@ pub use crate::participant::{Emit, Incoming};
     feature = "projection-sqlite"
 ))]
 pub use crate::projection::Projection;
+#[cfg(feature = "barrier-axum")]
+pub use crate::signature::{SignatureLayer, Verifier};
 #[cfg(feature = "testing")]
 pub use crate::testing::{Services, unwind};
 #[cfg(feature = "worker")]

@@ -34,12 +34,14 @@ use crate::barrier::{
 mod axum;
 
 #[cfg(feature = "barrier-axum")]
-pub use self::axum::{Refused, Signed};
+pub use self::axum::{Refused, SignatureLayer, SignatureService, Signed};
 
 /// The default tolerance. It covers differing clocks and the time that a call is on its way.
 pub const TOLERANCE: Duration = Duration::from_secs(300);
 
 const SIGNATURE: &str = "handfast-signature";
+/// A node signs with no shorter secret.
+const SECRET_BYTES_MIN: usize = 16;
 
 /// Why a request is not accepted as a call of Handfast.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,8 +56,9 @@ pub enum BadSignature {
     /// The call was signed with another secret, or was changed after it was signed.
     #[error("the signature does not fit the request")]
     Wrong,
-    /// The service's secret is blank or a placeholder such as `${NAME}`, so anybody could sign.
-    #[error("the service has no signing secret: it is blank, or a placeholder of a variable")]
+    /// The service's secret is short, blank or a placeholder such as `${NAME}`, so anybody could
+    /// sign.
+    #[error("the service has no signing secret: it is under 16 bytes, blank, or a placeholder")]
     NoSecret,
 }
 
@@ -64,7 +67,7 @@ pub enum BadSignature {
 /// The comparison takes constant time.
 ///
 /// # Errors
-/// The request is not from Handfast, is too old, or was changed; or `secret` is blank or a
+/// The request is not from Handfast, is too old, or was changed; or `secret` is short, blank or a
 /// placeholder. Answer 401, and do nothing.
 pub fn verify(
     secret: &[u8],
@@ -88,7 +91,7 @@ pub fn verify(
     code.verify_slice(&signature.code).map_err(|_| BadSignature::Wrong)
 }
 
-/// Whether a secret is what a variable without a value leaves behind, which anybody can guess.
+/// Whether a secret can be guessed: it is short, or what a variable without a value leaves behind.
 fn is_unset(secret: &[u8]) -> bool {
     let is_name = |text: &[u8]| {
         let is_allowed = |byte: &u8| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_');
@@ -99,6 +102,7 @@ fn is_unset(secret: &[u8]) -> bool {
         text.starts_with(b"{") && end.is_some_and(|end| is_name(&text[1..end]))
     };
     match secret.trim_ascii() {
+        _ if secret.len() < SECRET_BYTES_MIN => true,
         b"None" | b"null" | b"undefined" => true,
         [b'$', b'{', .., b'}'] | [b'$', b'(', .., b')'] | [b'{', b'{', .., b'}', b'}'] => true,
         [b'$', name @ ..] | [b'%', name @ .., b'%'] if is_name(name) => true,
@@ -143,8 +147,8 @@ fn code(
 
 /// Verifies the calls that a service receives. Its secrets are never printed.
 ///
-/// A secret that is blank or a placeholder such as `${NAME}` is left out, with a warning in the
-/// log. If no other secret remains, every call is refused.
+/// A secret that has under 16 bytes, or is blank or a placeholder such as `${NAME}`, is left out,
+/// with a warning in the log. If no other secret remains, every call is refused.
 #[derive(Clone)]
 pub struct Verifier {
     secrets: Vec<Vec<u8>>,
@@ -164,7 +168,7 @@ impl Verifier {
         let secret = secret.into();
         if is_unset(&secret) {
             tracing::warn!(
-                "a signing secret is blank or a placeholder, and is left out: set its variable"
+                "a signing secret is short, blank or a placeholder, and is left out: set it"
             );
         } else {
             self.secrets.push(secret);

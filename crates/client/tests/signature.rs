@@ -7,8 +7,8 @@ use std::{
 
 use axum::{Router, body::Body, routing::post};
 use handfast_client::{
-    barrier::{BadCall, Call},
-    signature::{BadSignature, Signed, TOLERANCE, Verifier, verify},
+    barrier::{self, BadCall, Call, Dialect, Verdict},
+    signature::{BadSignature, SignatureLayer, Signed, TOLERANCE, Verifier, verify},
 };
 use hmac::{Hmac, KeyInit, Mac};
 use http_body_util::BodyExt;
@@ -129,6 +129,7 @@ fn a_blank_secret_or_a_placeholder_is_never_a_key() {
         verifier.tolerance(Duration::MAX).verify(headers, &Method::POST, PATH, BODY)
     };
     for unset in table["short"].iter().chain(&table["unset"]).map(String::as_str) {
+        assert!(SignatureLayer::new(Verifier::new(unset)).is_err(), "{unset:?}");
         let forged = signed_with(unset);
         let now = UNIX_EPOCH + Duration::from_secs(SIGNED_AT);
         let alone = verify(unset.as_bytes(), &forged, &Method::POST, PATH, BODY, now, TOLERANCE);
@@ -139,22 +140,44 @@ fn a_blank_secret_or_a_placeholder_is_never_a_key() {
             assert_eq!(found(both, &headers(&HEADERS)), Ok(()), "{unset:?}");
         }
     }
+    let short = "fifteen letters";
+    assert_eq!(found(Verifier::new(short), &signed_with(short)), Err(BadSignature::NoSecret));
     for secret in &table["valid"] {
         assert_eq!(found(Verifier::new(secret.as_str()), &signed_with(secret)), Ok(()), "{secret}");
     }
 }
 
+/// Runs empty work behind the barrier, and describes the call or the error.
+fn settle(call: &Call, body: &[u8]) -> String {
+    let mut db = rusqlite::Connection::open_in_memory().unwrap();
+    db.execute_batch(barrier::schema(Dialect::Sqlite)).unwrap();
+    let mut tx = db.transaction().unwrap();
+    let done = Verdict::Done(Vec::new());
+    match barrier::blocking::run(call, &mut tx, |_| Ok::<_, barrier::Error>(done)) {
+        Ok(_) => format!("{} {}", call.kind().name(), body.len()),
+        Err(error) => error.to_string(),
+    }
+}
+
 #[tokio::test]
-async fn a_handler_gets_signed_bodies_only() {
+async fn the_barrier_works_for_checked_calls_only() {
     let verifier = Verifier::new(SECRET).tolerance(Duration::MAX);
-    let handler = async |call: Call, Signed(body): Signed| -> String {
-        format!("{} {}", call.kind().name(), body.len())
-    };
-    let app = Router::new().route("/shop/bookings", post(handler)).with_state(verifier);
-    for (body, status, said) in [
-        (BODY, 200, "do 10"),
-        (b"{}", 401, "the signature does not fit the request"),
-        (vec![b' '; (2 << 20) + 1].leak(), 413, "length limit exceeded"),
+    let plain = async |call: Call, body: axum::body::Bytes| -> String { settle(&call, &body) };
+    let plain: Router = Router::new().route("/shop/bookings", post(plain));
+    let layered = plain.clone().layer(SignatureLayer::new(verifier.clone()).unwrap());
+    let unsigned = plain.clone().layer(SignatureLayer::unsigned());
+    let signed = async |call: Call, Signed(body): Signed| -> String { settle(&call, &body) };
+    let signed: Router = Router::new().route("/shop/bookings", post(signed)).with_state(verifier);
+    let other: &[u8] = b"{}";
+    let long: &[u8] = vec![b' '; (2 << 20) + 1].leak();
+    for (app, body, status, said) in [
+        (&plain, BODY, 200, "signature is not checked"),
+        (&unsigned, other, 200, "do 2"),
+        (&layered, BODY, 200, "do 10"),
+        (&layered, other, 401, "the signature does not fit the request"),
+        (&signed, BODY, 200, "do 10"),
+        (&signed, other, 401, "the signature does not fit the request"),
+        (&signed, long, 413, "length limit exceeded"),
     ] {
         let mut request = Request::new(Body::from(body));
         *request.method_mut() = Method::POST;

@@ -3,7 +3,10 @@
 use std::{path::Path, sync::Arc};
 
 use axum::{Router, extract, http::StatusCode, routing::post};
-use handfast_client::barrier::{self, Call, CallKind, Dialect, Settled, Verdict};
+use handfast_client::{
+    barrier::{self, Call, CallKind, Dialect, Settled, Verdict},
+    signature::SignatureLayer,
+};
 use parking_lot::Mutex;
 use rusqlite::{Connection, TransactionBehavior};
 use tokio::{net::TcpListener, task::spawn_blocking};
@@ -39,6 +42,8 @@ impl Bank {
             booked.map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
         };
         let routes = Router::new().route("/book/{amount}", post(book));
+        // A bank that others can reach needs `SignatureLayer::new`, with a signing secret.
+        let routes = routes.layer(SignatureLayer::unsigned());
         tokio::spawn(axum::serve(listener, routes).into_future());
         Ok(url)
     }

@@ -14,7 +14,10 @@ use axum::{
     routing::get,
 };
 use clap::Args;
-use handfast_client::barrier::{self, Call, Dialect, Settled, Verdict, blocking};
+use handfast_client::{
+    barrier::{self, Call, Dialect, Settled, Verdict, blocking},
+    signature::SignatureLayer,
+};
 use handfast_server::stop_point;
 use rusqlite::{Connection, TransactionBehavior};
 use serde_json::{Value, json};
@@ -178,6 +181,8 @@ impl Service {
         routes: Router<Self>,
         trouble: Trouble,
     ) -> std::io::Result<()> {
+        // Outside a demo, use `SignatureLayer::new` with the resource's signing secret.
+        let routes = routes.layer(SignatureLayer::unsigned());
         let routes = routes.layer(middleware::from_fn_with_state(trouble, trouble::make));
         let app = routes.route("/readyz", get(|| async {})).with_state(self);
         axum::serve(listener, app).await

@@ -15,8 +15,9 @@ use axum::{
     routing::{any, get, post},
 };
 use clap::Parser;
-use handfast_client::barrier::{
-    self, Call, CallKind, Dialect, Error, LOCAL, Settled, Verdict, blocking,
+use handfast_client::{
+    barrier::{self, Call, CallKind, Dialect, Error, LOCAL, Settled, Verdict, blocking},
+    signature::SignatureLayer,
 };
 use handfast_server::stop_point;
 use rusqlite::Connection;
@@ -63,6 +64,7 @@ impl Victim {
             .route("/local/{gid}", post(local))
             .route("/effects/{gid}", get(effects))
             .route("/readyz", get(|| async {}))
+            .layer(SignatureLayer::unsigned())
             .with_state(store);
         let listener = TcpListener::bind(&self.listen).await.map_err(|e| failed(&e))?;
         axum::serve(listener, app).await.map_err(|e| failed(&e))

@@ -6,14 +6,17 @@ use axum_core::{
 };
 use hyper::http::request::Parts;
 
-use super::{Accepted, BadCall, Call, Settled};
+use super::{Accepted, BadCall, Call, Settled, call::SignatureCheck};
 use crate::wire::axum::{problem, response};
 
 impl<S: Sync> FromRequestParts<S> for Call {
     type Rejection = BadCall;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, BadCall> {
-        Self::from_headers(&parts.headers)
+        let mut call = Self::from_headers(&parts.headers)?;
+        let check = parts.extensions.get_or_insert_with(SignatureCheck::default);
+        call.signature_check = Some(check.clone());
+        Ok(call)
     }
 }
 

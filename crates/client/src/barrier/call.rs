@@ -1,5 +1,7 @@
 //! The call that a request makes, read from its headers.
 
+use std::sync::{Arc, OnceLock};
+
 pub use handfast_wire::header::BadCall;
 pub(crate) use handfast_wire::header::one;
 use handfast_wire::header::unquoted;
@@ -23,8 +25,8 @@ const KEEP: &str = "handfast-keep-ms";
 const KEEP_MS_MAX: u64 = 36_600 * 86_400_000;
 const KEY: &str = "idempotency-key";
 
-/// One call of a branch. With the feature `barrier-axum`, it is an extractor. Serialize it to
-/// store it with a job.
+/// One call of a branch. With the feature `barrier-axum`, it is an extractor, and the barrier
+/// then refuses it unless its signature is checked. Serialize it to store it with a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
     gid: String,
@@ -38,7 +40,15 @@ pub struct Call {
     /// The `seen_ms` with which this attempt claims its row. A rollback takes it back.
     #[serde(skip)]
     pub(super) claim_ms: Option<i64>,
+    /// Only the extractor sets it. Other callers have the request, and check it themselves.
+    #[serde(skip)]
+    pub(super) signature_check: Option<SignatureCheck>,
 }
+
+/// Whether a request's signature was checked, or waived. Its clones share that state, because the
+/// signature covers the body, which a handler extracts after the [`Call`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SignatureCheck(pub Arc<OnceLock<()>>);
 
 /// The kind of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -68,7 +78,20 @@ impl Call {
         let branch = kind.concerns(branch);
         let key = format!("{gid}/{branch}/{}", kind.name());
         let (gid, branch) = (name(TRANSACTION, gid)?, name(BRANCH, branch)?);
-        Ok(Self { gid, branch, kind, attempt: 1, key, keep_ms: 0, claim_ms: None })
+        Ok(Self::first_attempt(gid, branch, kind, key))
+    }
+
+    fn first_attempt(gid: String, branch: String, kind: CallKind, key: String) -> Self {
+        Self {
+            gid,
+            branch,
+            kind,
+            attempt: 1,
+            key,
+            keep_ms: 0,
+            claim_ms: None,
+            signature_check: None,
+        }
     }
 
     /// A call that stands for a request with an idempotency key. No call of Handfast has a `/` in
@@ -77,15 +100,7 @@ impl Call {
     pub(crate) fn of_request(key: &str, digest: String) -> Result<Self, BadCall> {
         let key = fitting(Some(key.into()))?;
         let gid = format!("/{key}").chars().take(NAME_BYTES_MAX).collect();
-        Ok(Self {
-            gid,
-            branch: digest,
-            kind: CallKind::Do,
-            attempt: 1,
-            key,
-            keep_ms: 0,
-            claim_ms: None,
-        })
+        Ok(Self::first_attempt(gid, digest, CallKind::Do, key))
     }
 
     /// The same call, whose row is kept longer by the value of the header `Handfast-Keep-Ms`.
@@ -94,7 +109,8 @@ impl Call {
         Ok(Self { keep_ms: header.map_or(Ok(0), parse_keep_ms)?, ..self })
     }
 
-    /// Reads the call from the headers of a request by Handfast.
+    /// Reads the call from the headers of a request by Handfast. Anybody can send them, so check
+    /// the request's signature first.
     ///
     /// # Errors
     /// A header is missing, repeated or wrong: the request is not from Handfast.
@@ -107,7 +123,8 @@ impl Call {
         let must = "a number from 1 to 4294967295";
         let attempt = attempt.ok_or(BadCall::Invalid { name: ATTEMPT, must })?;
         let key = idempotency_key(headers)?;
-        Ok(Self { gid, branch, kind, attempt, key, keep_ms: keep_ms(headers)?, claim_ms: None })
+        let keep_ms = keep_ms(headers)?;
+        Ok(Self { attempt, keep_ms, ..Self::first_attempt(gid, branch, kind, key) })
     }
 
     /// The gid of the transaction.

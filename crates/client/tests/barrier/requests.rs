@@ -7,7 +7,10 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
-use handfast_client::barrier::{self, BadCall, Call, CallKind, Settled, Verdict, blocking};
+use handfast_client::{
+    barrier::{self, BadCall, Call, CallKind, Settled, Verdict, blocking},
+    signature::SignatureLayer,
+};
 use http_body_util::BodyExt;
 use hyper::{HeaderMap, Request, header::CONTENT_TYPE};
 use serde_json::{Value, json};
@@ -257,7 +260,10 @@ fn service(pool: sqlx::PgPool) -> Router {
     ) -> std::result::Result<Settled, String> {
         change(pool, call).await.map_err(|error| error.to_string())
     }
-    Router::new().route("/account", post(handler)).with_state(pool)
+    Router::new()
+        .route("/account", post(handler))
+        .layer(SignatureLayer::unsigned())
+        .with_state(pool)
 }
 
 async fn change(pool: sqlx::PgPool, call: Call) -> Result<Settled> {

@@ -4,6 +4,7 @@ use axum::{Router, body::Body, extract::State, response::IntoResponse, routing::
 use handfast_client::{
     barrier::{self, Call, CallKind, Settled, Verdict},
     fence::{self, Fence},
+    signature::SignatureLayer,
 };
 use hyper::Request;
 use serde_json::Value;
@@ -28,6 +29,7 @@ fn an_older_token_is_refused_and_a_repeated_call_is_not() {
         let service = Router::new()
             .route("/branch", post(branch))
             .route("/alone", post(alone))
+            .layer(SignatureLayer::unsigned())
             .with_state(pool);
         for (branch, kind, token, status) in [
             ("old", "do", Some(7), 200),
