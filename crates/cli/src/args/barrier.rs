@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{Destroy, duration};
+use super::{Destroy, Node, duration};
 
 #[derive(Args)]
 pub struct Barrier {
@@ -20,7 +20,7 @@ pub enum BarrierCommand {
         #[arg(long = "for", value_name = "DATABASE")]
         database: Database,
     },
-    /// Delete old rows from the barrier's table, in batches. This needs no node.
+    /// Delete old rows from the barrier's table, except those that the node's runs still need.
     #[command(mut_arg("reason", |arg| arg.help("The reason; printed with the result")))]
     Prune(Prune),
 }
@@ -29,11 +29,12 @@ pub enum BarrierCommand {
 pub struct Prune {
     /// The service's database: postgres://…, mysql://…, a SQLite file, or a resource in --config.
     pub database: String,
-    /// Delete rows that have had no call for this long, such as 30d. It must be longer than any
-    /// transaction may be stuck, and longer than a message's deadline plus any downtime.
+    /// Delete rows that have had no call for this long, such as 30d. It must be longer than the age
+    /// of any backup of the node that you may restore.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub older_than: Duration,
-    /// Accept less than 14d. Once its row is deleted, a late call counts as the first one.
+    /// Ask no node, and accept less than 14d. Once its row is deleted, a late call counts as the
+    /// first one, and an undo does nothing.
     #[arg(long)]
     pub anyway: bool,
     /// A TOML file of settings, with the address, password and TLS settings of the resource.
@@ -41,6 +42,8 @@ pub struct Prune {
     pub config: Option<PathBuf>,
     #[command(flatten)]
     pub destroy: Destroy,
+    #[command(flatten)]
+    pub node: Node,
 }
 
 #[derive(Clone, Copy, ValueEnum)]

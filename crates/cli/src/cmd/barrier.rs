@@ -1,5 +1,6 @@
 //! `handfast barrier`: the table of services that use the barrier.
 
+mod open_runs;
 mod prune;
 
 use handfast_client::barrier::{Dialect, schema};
