@@ -90,6 +90,8 @@ class Database:
             self.run(statement)
         self.run(f"GRANT SELECT, DELETE ON handfast_outbox TO {self.name}_node")
         self.run(f"GRANT SELECT, INSERT ON handfast_outbox_owner TO {self.name}_node")
+        rights = "SELECT, INSERT, UPDATE, DELETE"
+        self.run(f"GRANT {rights} ON handfast_outbox_taken TO {self.name}_node")
 
     def account(self, name: str) -> None:
         self.run(f"INSERT INTO account VALUES ('{name}', 100)")

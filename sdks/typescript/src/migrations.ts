@@ -9,6 +9,7 @@ export const TABLES: readonly string[] = [
   "handfast_projection",
   "handfast_outbox",
   "handfast_outbox_owner",
+  "handfast_outbox_taken",
 ];
 
 /** Where Handfast's tables are. */

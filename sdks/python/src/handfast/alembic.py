@@ -15,6 +15,7 @@ TABLES = frozenset(
         "handfast_marker_steps",
         "handfast_outbox",
         "handfast_outbox_owner",
+        "handfast_outbox_taken",
         "handfast_projection",
     }
 )
