@@ -20,7 +20,8 @@ var (
 	ErrTooLate = errors.New("handfast: too late")
 	// ErrLockHeld matches a [ProblemError] for a lock that others hold.
 	ErrLockHeld = errors.New("handfast: the lock is held")
-	// ErrNoOutput says that a branch was skipped or refused, has timed out, or has returned nil.
+	// ErrNoOutput says that a branch was skipped or refused, has timed out, or has returned nil, or
+	// that its run is erased.
 	ErrNoOutput = errors.New("handfast: the branch has no output")
 	// ErrEnded is the error for using a transaction after its block has returned. The methods of a
 	// [database/sql.Tx] may return their own ErrTxDone.

@@ -3,6 +3,7 @@ package handfast
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"regexp"
 	"strings"
 	"time"
@@ -23,6 +24,9 @@ type Result struct {
 // Output decodes the output of a step, wait or reservation, which is null if it has none. Numbers
 // keep all digits: in an untyped place, they become [encoding/json.Number].
 func (r Result) Output(branch string, into any) error {
+	if r.view != nil && r.view.Erased {
+		return fmt.Errorf("%w: those of transaction %s are erased", ErrNoOutput, r.GID)
+	}
 	if r.view == nil || r.view.Branch(branch) == nil {
 		return mistake("the result of transaction %s has no branch `%s`", r.GID, branch)
 	}

@@ -90,6 +90,7 @@ pub use events::group::{Group, Worker};
 pub use handfast_wire as wire;
 pub use handfast_wire::template;
 pub use operations::backup::Backup;
+pub use operations::erase::Erasure;
 pub use operations::operate::{BulkCommand, Command};
 pub use shard::{Shard, ShardValue};
 pub use shutdown::shutdown_signal;

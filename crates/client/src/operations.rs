@@ -3,6 +3,7 @@
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod cluster;
+pub(crate) mod erase;
 pub(crate) mod operate;
 pub(crate) mod overview;
 pub(crate) mod search;

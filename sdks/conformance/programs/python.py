@@ -53,7 +53,8 @@ def outcome_of(end: Any) -> Json:
         return {"outcome": "paused", "gid": end.gid, "step": end.step}
     if isinstance(end, handfast.Unknown):
         return {"outcome": "unknown", "gid": end.gid}
-    outputs = handfast.Committed(end.transaction).outputs
+    is_erased = end.transaction.get("erased")
+    outputs = {} if is_erased else handfast.Committed(end.transaction).outputs
     return {"outcome": "committed", "gid": end.gid, "outputs": outputs}
 
 

@@ -259,5 +259,11 @@ async def code_list(hf: Any, command: Json) -> Json:
     return {"gids": [line["gid"] for line in lines]}
 
 
+async def code_erase(hf: Any, command: Json) -> Json:
+    labels = None if "gid" in command else {"customer": command["name"]}
+    erasure = await done(hf.erase(command.get("gid"), labels=labels, reason="on request"))
+    return {"erased": erasure.erased, "unfinished": list(erasure.unfinished)}
+
+
 OPS = [code_definition, code_serve, code_register, code_start, code_run, code_work, code_stop]
-OPS += [code_with_commit, code_list]
+OPS += [code_with_commit, code_list, code_erase]

@@ -224,3 +224,9 @@ export async function code_list(hf: Handfast, command: Command): Promise<object>
   for await (const { gid } of hf.listRuns({ saga: command.name })) gids.push(gid);
   return { gids };
 }
+
+export async function code_erase(hf: Handfast, { gid, name }: Command): Promise<object> {
+  const target = gid ? { gid } : { labels: { customer: name } };
+  const { erased, unfinished } = await hf.erase({ ...target, reason: "on request" });
+  return { erased, unfinished: Object.keys(unfinished) };
+}

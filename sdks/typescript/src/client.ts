@@ -4,6 +4,7 @@ import { type AuditOptions, entries } from "./client/audit.js";
 import { type Snapshot, type SnapshotOptions, runSnapshot } from "./blocks/cut.js";
 import type { ConnectionOf, Pool } from "./database.js";
 import { Events } from "./events/events.js";
+import { type EraseRequest, type Erasure, erase } from "./client/erase.js";
 import { Flows } from "./client/flows.js";
 import type { AnyHeaders } from "./joining/headers.js";
 import { type Prepared, runCalled } from "./joining/join.js";
@@ -290,6 +291,16 @@ export class Handfast {
    */
   listRuns(filter: RunFilter = {}): AsyncGenerator<wire.TransactionLine, void> {
     return listRuns(this.transport, filter);
+  }
+
+  /**
+   * Erases the data of a finished run, or of all that have the labels. They keep their gid and
+   * outcome. It needs the role `operate`, and is safe to repeat.
+   *
+   * @throws UnknownError if data may be left, and ProblemError for an unknown gid.
+   */
+  erase(request: EraseRequest): Promise<Erasure> {
+    return erase(this.transport, request);
   }
 
   /**

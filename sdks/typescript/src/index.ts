@@ -13,6 +13,7 @@ export {
   UnknownError,
   UnreachableError,
 } from "./errors.js";
+export type { EraseRequest, Erasure } from "./client/erase.js";
 export type { FlowRunOptions, Flows } from "./client/flows.js";
 export { JoinRefused } from "./joining/callee.js";
 export type { CallResponse } from "./joining/calls.js";

@@ -150,8 +150,8 @@ impl Abort {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoOutput {
-    /// The transaction, as far as it is known, has no such branch.
-    #[error("there is no branch `{0}`")]
+    /// The transaction, as far as it is known, has no such branch. An erased one has none.
+    #[error("there is no branch `{0}`, or the transaction's data are erased")]
     NoBranch(String),
     /// The output is not of this type. A branch without an output has the output null.
     #[error("the output of `{branch}` has an unexpected type: {why}")]

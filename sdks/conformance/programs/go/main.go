@@ -93,6 +93,7 @@ var operations = map[string]func(*command, context.Context, *handfast.Client) (a
 	"code_run":         (*command).codeRun,
 	"code_work":        (*command).codeWork,
 	"code_stop":        (*command).codeStop,
+	"code_erase":       (*command).codeErase,
 	"code_list":        (*command).codeList,
 }
 

@@ -334,6 +334,19 @@ func (c *command) codeStop(ctx context.Context, _ *handfast.Client) (any, error)
 	return object{"working": false}, worker.Stop(ctx)
 }
 
+func (c *command) codeErase(ctx context.Context, hf *handfast.Client) (any, error) {
+	request := handfast.EraseRequest{GID: c.GID, Reason: "on request"}
+	if c.GID == "" {
+		request.Labels = handfast.Labels{"customer": c.Name}
+	}
+	erasure, err := hf.Erase(ctx, request)
+	unfinished := []string{}
+	for gid := range erasure.Unfinished {
+		unfinished = append(unfinished, gid)
+	}
+	return object{"erased": erasure.Erased, "unfinished": unfinished}, err
+}
+
 func (c *command) codeList(ctx context.Context, hf *handfast.Client) (any, error) {
 	var gids []string
 	for run, err := range hf.ListRuns(ctx, handfast.RunFilter{Saga: c.Name}) {

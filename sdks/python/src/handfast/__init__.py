@@ -1,5 +1,6 @@
 """Handfast: transactions over databases and services, locks, and events."""
 
+from ._client.erasure import Erasure
 from ._local.enclosing import outside_transaction
 from ._serving.call_hook import CallInfo
 from .barrier import LATER, Call, Refused
@@ -70,6 +71,7 @@ __all__ = [
     "Cancelled",
     "Committed",
     "Emit",
+    "Erasure",
     "Event",
     "Fence",
     "FencedOff",

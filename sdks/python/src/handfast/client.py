@@ -18,6 +18,7 @@ from ._blocks.recorded_block import RecordedBlock, RecordedOutbox
 from ._blocks.retry import retry
 from ._client import waiting_runs
 from ._client.async_client import AsyncHandfast
+from ._client.erasure import Erasure, erase_runs
 from ._client.run_list import RunList
 from ._edition import check_edition
 from ._fields.keywords import check_attempts
@@ -299,6 +300,17 @@ class Handfast(BlockingClient):
         """
         filters = {"saga": saga, "state": state, "prefix": prefix, "resource": resource}
         return iter(RunList(self._link, labels, since, until, **filters))
+
+    def erase(
+        self, gid: str | None = None, *, labels: Mapping[str, str] | None = None, reason: str = ""
+    ) -> Erasure:
+        """Erases the data of a finished run, or of all that have these labels.
+
+        They keep their gid and outcome, and `reason`, which should name no person. This needs the
+        role `operate`. Raises `NotFound` for an unknown gid, and `Unknown` if data may be left.
+        It is safe to repeat.
+        """
+        return block(erase_runs(self._link, gid, labels, reason))
 
     def worker(self, *sagas: Saga, **options: Unpack[Options]) -> Worker:
         """A worker for the functions of these sagas. Use it in `with`, or call its `run`.

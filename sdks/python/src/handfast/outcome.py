@@ -69,7 +69,7 @@ class Committed:
     @property
     def outputs(self) -> dict[str, Any]:
         """The output of each step and reservation that has one, by name."""
-        views = self.transaction.get("branches", [])
+        views = self._branches()
         return {
             one["name"]: lost_parts.unmarked(output_of(one)) for one in views if "output" in one
         }
@@ -86,8 +86,7 @@ class Committed:
         It is `None` if the step was skipped or refused.
         """
         name = step if isinstance(step, str) else step.name
-        views = self.transaction.get("branches", [])
-        if (view := next((one for one in views if one["name"] == name), None)) is None:
+        if (view := next((one for one in self._branches() if one["name"] == name), None)) is None:
             raise ValueError(f"`{self.gid}` has no branch `{name}`")
         output = lost_parts.unmarked(output_of(view))
         # The node does not show the outputs of a list that are too long together.
@@ -102,6 +101,11 @@ class Committed:
     def results(self) -> dict[str, list[wire.ResultSet]]:
         """The rows of statements with `returns`, by the name of their branch."""
         return self.transaction.get("results", {})
+
+    def _branches(self) -> list[wire.BranchView]:
+        if self.transaction.get("erased"):
+            raise ValueError(f"`{self.gid}` has committed, but its outputs are erased")
+        return self.transaction.get("branches", [])
 
 
 @dataclass(frozen=True)

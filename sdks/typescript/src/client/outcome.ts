@@ -26,9 +26,12 @@ export class Committed {
   /**
    * The output of a step or reservation; `null` if it has none. The type is not checked.
    *
-   * @throws RangeError if there is no such branch.
+   * @throws RangeError if there is no such branch, or the transaction is erased.
    */
   output<T = unknown>(branch: string): T {
+    if (this.transaction?.erased) {
+      throw new RangeError(`transaction ${this.gid} has committed, but its outputs are erased`);
+    }
     const view = this.transaction?.branches?.find(({ name }) => name === branch);
     if (!view) throw new RangeError(`transaction ${this.gid} has no branch \`${branch}\``);
     return unmarked(outputOf(view)) as T;

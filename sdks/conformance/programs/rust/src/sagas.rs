@@ -156,6 +156,13 @@ pub async fn run(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Stri
             let lines = hf.find_all(&filter).await?.transactions;
             json!({ "gids": Vec::from_iter(lines.iter().map(|line| &line.gid)) })
         }
+        "code_erase" => {
+            let done = match gid {
+                Some(gid) => hf.erase_run(gid, "on request").await?,
+                None => hf.erase_labelled(&[("customer", command.name.as_str())], "").await?,
+            };
+            json!({ "erased": done.erased, "unfinished": Vec::from_iter(done.unfinished.keys()) })
+        }
         "code_stop" => {
             let worker = WORKER.lock().take();
             worker.ok_or("no worker runs")?.stop().await?;

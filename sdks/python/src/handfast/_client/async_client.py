@@ -41,6 +41,7 @@ from ..transaction import AsyncOutbox, AsyncTransaction
 from ..with_commit import AsyncWithCommit
 from ..worker import AsyncWorker, Options
 from . import waiting_runs
+from .erasure import Erasure, erase_runs
 from .run_list import RunList
 
 T = TypeVar("T")
@@ -233,6 +234,12 @@ class AsyncHandfast(AsyncClient):
         """As `Handfast.list_runs`."""
         filters = {"saga": saga, "state": state, "prefix": prefix, "resource": resource}
         return aiter(RunList(self._link, labels, since, until, **filters))
+
+    async def erase(
+        self, gid: str | None = None, *, labels: Mapping[str, str] | None = None, reason: str = ""
+    ) -> Erasure:
+        """As `Handfast.erase`."""
+        return await erase_runs(self._link, gid, labels, reason)
 
     def worker(self, *sagas: Saga, **options: Unpack[Options]) -> AsyncWorker:
         """As `Handfast.worker`."""

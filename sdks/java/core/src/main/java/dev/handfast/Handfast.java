@@ -262,6 +262,16 @@ public final class Handfast {
     return () -> new RunIterator(calls.transport, filter);
   }
 
+  /** Erases the data of a finished run, as {@link Erasure} describes. */
+  public Erasure erase(String gid, String reason) {
+    return new Eraser(calls, reason).eraseRun(gid);
+  }
+
+  /** Erases the data of the finished runs that have all of these labels. */
+  public Erasure erase(Map<String, String> labels, String reason) {
+    return new Eraser(calls, reason).eraseLabelled(labels);
+  }
+
   /**
    * Takes a consistent snapshot of PostgreSQL resources and {@code events}. Connections can join it
    * for 60 s.

@@ -64,7 +64,7 @@ public final class Result {
    * The output of a branch of a saga in code, as a later function would get it. It is null if there
    * is none.
    *
-   * @throws IllegalStateException if it was too long to be kept
+   * @throws IllegalStateException if it was too long to be kept, or is erased
    */
   @NullUnmarked
   public <T> T output(Output<T> branch) {
@@ -108,6 +108,10 @@ public final class Result {
   }
 
   private String outputJson(String branch) {
+    if (view.flag(Wire.Transaction.ERASED)) {
+      throw new IllegalStateException(
+          "transaction " + gid + " has committed, but its outputs are erased");
+    }
     JsonObject found = Outcome.branchOf(view, branch);
     if (found == null) {
       throw new IllegalArgumentException(

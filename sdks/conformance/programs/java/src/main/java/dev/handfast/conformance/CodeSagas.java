@@ -1,6 +1,7 @@
 package dev.handfast.conformance;
 
 import com.sun.net.httpserver.HttpServer;
+import dev.handfast.Erasure;
 import dev.handfast.RunFilter;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
@@ -90,6 +91,16 @@ final class CodeSagas {
     RunFilter filter = RunFilter.create().saga(command.fields().text("name"));
     command.client().listRuns(filter).forEach(run -> gids.add(run.gid()));
     return Map.of("gids", gids);
+  }
+
+  static Object erase(Command command) {
+    String gid = command.fields().text("gid");
+    Erasure erasure =
+        gid.isEmpty()
+            ? command.client().erase(Map.of("customer", command.fields().text("name")), "")
+            : command.client().erase(gid, "on request");
+    return Map.of(
+        "erased", erasure.erased(), "unfinished", List.copyOf(erasure.unfinished().keySet()));
   }
 
   static Object stop() {

@@ -38,6 +38,7 @@ final class SagaCommands {
       case "code_with_commit" -> WithCommitCommand.run(command);
       case "code_run" -> CodeSagas.run(command);
       case "code_work" -> CodeSagas.work(command);
+      case "code_erase" -> CodeSagas.erase(command);
       case "code_list" -> CodeSagas.list(command);
       case "code_stop" -> CodeSagas.stop();
       default -> throw new IllegalArgumentException("there is no operation " + operation);
