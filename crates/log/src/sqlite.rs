@@ -102,6 +102,8 @@ pub struct Sqlite {
     mark: Mark,
     /// How often streams were pruned.
     prunings: u64,
+    /// The journal's files have no record up to this position any more.
+    erased_to: Position,
     accepted: Option<AcceptedLoss>,
     /// A batch as bytes.
     bytes: Vec<u8>,
@@ -267,6 +269,17 @@ impl Sqlite {
         self.follower.index().with(|tables| tables.change(change))
     }
 
+    /// Leaves only what the database has now in the files. False if a reader is in the way.
+    fn erase_old_bytes(&mut self) -> Result<bool, LogError> {
+        // The journal is not needed once the database's own file has all of it.
+        let is_emptied = self.follower.index().empty_wal()?;
+        if is_emptied {
+            self.journal.erase_all()?;
+            self.erased_to = self.mark.position;
+        }
+        Ok(is_emptied)
+    }
+
     /// Makes a batch durable in the journal.
     fn write(&mut self, batch: &Batch, now_ms: u64) -> Result<(), LogError> {
         let head = Head { first: self.mark.position + 1, prunings: self.prunings, at_ms: now_ms };
@@ -335,9 +348,9 @@ impl Log for Sqlite {
     }
 
     fn prune(&mut self, last: Position, limit: usize) -> Result<usize, LogError> {
-        let (removed, prunings) = self.change(|tables| {
+        let (removed, prunings, pruned_to) = self.change(|tables| {
             let removed = prune::prune(tables, last, limit)?;
-            Ok((removed, tables.prunings))
+            Ok((removed, tables.prunings, tables.pruned))
         })?;
         self.prunings = prunings;
         if removed > 0 {
@@ -345,6 +358,10 @@ impl Log for Sqlite {
         }
         // The database had everything, and some of it is gone.
         self.recent = Recent::default();
+        // That is once in a retention period. A quiet journal would keep the records for ever.
+        if prunings > 0 && pruned_to > self.erased_to {
+            self.erase_old_bytes()?;
+        }
         Ok(removed)
     }
 

@@ -159,16 +159,12 @@ fn a_removed_record_is_erased_from_the_database_of_an_idle_log() {
     // Another process reads it: closing a file here would release the locks of SQLite.
     let has_secret = || {
         let mut search = handfast_testkit::system_command("grep");
-        search.args(["-q", "secret[s\"]"]).arg(scratch.path("log.db")).status().unwrap().success()
+        search.args(["-rq", "secretsecret"]).arg(&scratch.dir).status().unwrap().success()
     };
     assert!(has_secret());
     let mut log = scratch.open().unwrap();
     assert_eq!(log.prune(u64::MAX, 10).unwrap(), 1);
-    let is_erased = (0..1_200).any(|_| {
-        std::thread::sleep(Duration::from_millis(100));
-        !has_secret()
-    });
-    assert!(is_erased);
+    assert!(!has_secret());
 }
 
 #[test]

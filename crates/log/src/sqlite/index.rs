@@ -139,7 +139,10 @@ impl Index {
             && Tables::checkpoint(&tables.connection)?
         {
             self.moved.store(tables.at, SeqCst);
-            self.is_pruned.store(false, SeqCst);
+            // The file's end may have older copies of the pages of removed streams.
+            if self.is_pruned.load(SeqCst) && truncate_wal(&tables.connection)? {
+                self.is_pruned.store(false, SeqCst);
+            }
             // A file that cannot be removed is released again after the next start.
             let _ = self.segments.release(tables.at);
         }
@@ -154,13 +157,7 @@ impl Index {
     pub fn empty_wal(&self) -> Result<bool, LogError> {
         let _moving = self.moving.lock();
         self.with(|Tables { connection, file, .. }| {
-            let truncate = || {
-                connection.busy_timeout(Duration::ZERO)?;
-                let sql = "PRAGMA wal_checkpoint(TRUNCATE)";
-                let is_busy: bool = connection.query_row(sql, [], |row| row.get(0))?;
-                connection.busy_timeout(BUSY_WAIT).map(|()| !is_busy)
-            };
-            truncate().map_err(|error| {
+            truncate_wal(connection).map_err(|error| {
                 self.is_closing.store(true, SeqCst);
                 let _ = keep_wal(connection, true);
                 fault("move the write-ahead file into", file)(error)
@@ -229,6 +226,14 @@ impl Index {
         }
         Ok(())
     }
+}
+
+/// Returns false at once if a reader is in the way.
+fn truncate_wal(connection: &Connection) -> rusqlite::Result<bool> {
+    connection.busy_timeout(Duration::ZERO)?;
+    let is_busy = connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0));
+    connection.busy_timeout(BUSY_WAIT)?;
+    is_busy.map(|is_busy: bool| !is_busy)
 }
 
 /// The thread that writes the journal into the database. It ends when this is dropped, and the

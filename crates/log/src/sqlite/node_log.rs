@@ -70,12 +70,7 @@ impl NodeLog for Sqlite {
             change.commit()
         })?;
         self.recent = Recent::default();
-        // The journal is not needed once the database's own file has all of it.
-        let is_emptied = self.follower.index().empty_wal()?;
-        if is_emptied {
-            self.journal.erase_all()?;
-        }
-        Ok(is_emptied)
+        self.erase_old_bytes()
     }
 
     fn visit_open(&mut self, visit: &mut dyn FnMut(Line)) -> Result<(), LogError> {

@@ -121,6 +121,7 @@ pub(super) fn open(dir: &Path, options: SqliteOptions, owner: Owner) -> Result<S
         id,
         mark,
         prunings: tables.prunings,
+        erased_to: 0,
         follower: Follower::start(Arc::clone(journal.segments()), tables, aside),
         journal,
         accepted,
