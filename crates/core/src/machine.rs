@@ -115,6 +115,12 @@ pub trait Machine: Send + 'static {
         None
     }
 
+    /// Whether this record of a step rebuilds the machine from nothing. If it is the stream's last
+    /// one in its turn, the log drops the earlier ones.
+    fn is_snapshot(_record: &Self::Record) -> bool {
+        false
+    }
+
     /// One record that rebuilds `saved` from nothing, for machines with long streams.
     fn snapshot(saved: &Self::Saved) -> Option<Self::Record>;
 }

@@ -84,6 +84,7 @@ pub use begin::{joins::CommitRequest, leased::LeasedDecision};
 pub use callers::{WAITERS_MAX, WAITS_BRIEFLY_MS};
 pub use commands::{
     Command,
+    erase::ErasedRun,
     restart_saga::{NextTry, RestartRefusal},
 };
 pub use decide::conflict_retry::{Again, ConflictRetry};
@@ -187,7 +188,11 @@ impl Machine for Transaction {
         saved.known.as_ref()?.queued()
     }
 
-    /// There are no snapshots, because a transaction's stream is short.
+    fn is_snapshot(record: &Record) -> bool {
+        matches!(record, Record::Erased { .. })
+    }
+
+    /// A transaction's stream is short, and needs none.
     fn snapshot(_: &Saved) -> Option<Record> {
         None
     }

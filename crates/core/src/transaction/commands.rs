@@ -15,13 +15,14 @@
 //! | retry, edit | [`retry_and_edit`], [`edit_rules`] |
 //! | resolve | [`resolve`], [`resolve_items`], [`correct_output`] |
 //! | cancel, reschedule, extend | [`cancel`], [`reschedule`], [`extend`] |
-//! | restart | [`restart_saga`] |
+//! | restart, erase | [`restart_saga`], [`erase`] |
 //! | rerun | `recover/lost_branches.rs` |
 //! | signal, reply | `steps/signals.rs`, `steps/later_replies.rs` |
 
 pub(super) mod cancel;
 pub(super) mod correct_output;
 pub(super) mod edit_rules;
+pub(super) mod erase;
 pub(super) mod extend;
 pub(super) mod reschedule;
 pub(super) mod resolve;
@@ -138,6 +139,8 @@ pub enum Command {
         /// By how much, in ms.
         by_ms: u64,
     },
+    /// Erase the data of a finished run.
+    Erase,
 }
 
 impl Command {
@@ -156,6 +159,7 @@ impl Command {
             Self::Reschedule { .. } => "reschedule",
             Self::Restart(_) | Self::RestartUnlessCancelled(_) => "restart",
             Self::Extend { .. } => "extend",
+            Self::Erase => "erase",
         }
     }
 
@@ -173,7 +177,7 @@ impl Command {
     pub fn branch(&self) -> Option<&str> {
         match self {
             Self::Commit | Self::CommitWith(_) | Self::Abort | Self::AbortRetryable => None,
-            Self::Signal { .. } | Self::Extend { .. } | Self::CancelLate => None,
+            Self::Signal { .. } | Self::Extend { .. } | Self::CancelLate | Self::Erase => None,
             Self::Restart(_) | Self::RestartUnlessCancelled(_) => None,
             Self::Retry { branch, .. } | Self::Rerun { branch } => branch.as_deref(),
             Self::Edit { branch, .. }
@@ -232,6 +236,7 @@ impl Transition<'_> {
                 self.restart_unless_cancelled(request, next, reason);
             }
             Command::CancelLate => self.late_cancel_command(request, reason),
+            Command::Erase => self.erase_command(request, reason),
             Command::Extend { by_ms } => self.extend_command(request, by_ms, reason),
         }
     }

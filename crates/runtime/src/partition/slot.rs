@@ -18,6 +18,8 @@ pub(super) struct Slot<M: Machine> {
     /// Records applied to `saved` and not yet in the log, as JSON. While there are any, the machine
     /// must stay in memory: the log would restore an older state.
     pub unwritten: Vec<String>,
+    /// Whether the last of them is a snapshot.
+    ends_with_snapshot: bool,
     length: Length,
 }
 
@@ -27,6 +29,7 @@ impl<M: Machine> Slot<M> {
         let body = json(stream, record)?;
         M::apply(&mut self.saved, record);
         self.length.add(body.len());
+        self.ends_with_snapshot = M::is_snapshot(record);
         self.unwritten.push(body);
         Ok(())
     }
@@ -78,7 +81,7 @@ impl<M: Machine> Slot<M> {
         Ok(Change {
             stream,
             records,
-            snapshot: snapshot.is_some(),
+            snapshot: std::mem::take(&mut self.ends_with_snapshot) || snapshot.is_some(),
             open: M::is_open(&self.saved),
             kept: M::is_kept(&self.saved),
             summary,
@@ -92,6 +95,7 @@ impl<M: Machine> Default for Slot<M> {
             saved: M::Saved::default(),
             live: M::Live::default(),
             unwritten: Vec::new(),
+            ends_with_snapshot: false,
             length: Length::default(),
         }
     }

@@ -168,6 +168,9 @@ impl Transition<'_> {
             Some(known) if known.next_try().is_some() => {
                 return self.answer(request, Answer::Taken);
             }
+            Some(known) if known.is_erased() => {
+                return self.answer(request, Answer::WrongState("its input is erased"));
+            }
             Some(known) => known,
             None if self.live.voting.is_some() => {
                 return self.answer(request, RestartRefusal::NotAborted.answer());

@@ -32,6 +32,7 @@ impl Saved {
             (known @ None, Record::PreCommitted { case, protocol }) => {
                 *known = Some(Known::begun(case, Some(protocol), None));
             }
+            (known @ None, Record::Erased { left, .. }) => *known = Some(left.known()),
             (Some(known), record) => known.apply(record),
             (None, _) => {}
         }
@@ -104,6 +105,7 @@ impl Known {
                 self.failures_and_restart_mut().next_try = Some((**next).clone())
             }
             Record::Cancelled { .. } => self.failures_and_restart_mut().is_cancelled = true,
+            Record::Erased { left, .. } => *self = left.known(),
             Record::Extended { by_ms, .. } => self.apply_extension(*by_ms),
             Record::LeftQueue { at_ms } => self.apply_left_queue(*at_ms),
             Record::Finished => self.finished = true,

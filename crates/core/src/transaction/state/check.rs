@@ -15,7 +15,7 @@ impl Saved {
         match (&self.known, record) {
             (Some(known), _) => known.check(record),
             (None, Record::Delegated(_) | Record::Begun { .. } | Record::PreCommitted { .. })
-            | (None, Record::Decided { case: Some(_), .. }) => Ok(()),
+            | (None, Record::Decided { case: Some(_), .. } | Record::Erased { .. }) => Ok(()),
             (None, _) => Err(Misfit("no record has begun the transaction")),
         }
     }
@@ -83,6 +83,7 @@ impl Known {
             Record::Cancelled { .. } => {
                 require(self.decision.is_some() || self.is_past_no_return(), "it can still abort")
             }
+            Record::Erased { .. } => require(self.finished, "the transaction is not finished"),
             Record::Extended { .. } => planned.and(undecided),
             Record::Queued | Record::LeftQueue { .. } => {
                 require(self.is_queued(), "the transaction is not queued")

@@ -53,6 +53,7 @@ pub(crate) struct FailuresAndRestart {
     pub(crate) next_try: Option<NextTry>,
     /// Whether it was cancelled after it had aborted.
     pub(crate) is_cancelled: bool,
+    pub(crate) is_erased: bool,
     /// How often its deadline was moved, and how far in all.
     pub(crate) extensions: u32,
     pub(crate) extended_ms: u64,

@@ -14,8 +14,8 @@ use crate::{
     rules::Rules,
     tagged::records,
     transaction::{
-        Branch, CallFailure, Case, Decision, Index, ItemEnd, ItemIndex, NextTry, PauseChange,
-        PauseFacts, Response, Tried, state::record_parts::is_empty,
+        Branch, CallFailure, Case, Decision, ErasedRun, Index, ItemEnd, ItemIndex, NextTry,
+        PauseChange, PauseFacts, Response, Tried, state::record_parts::is_empty,
     },
     vote::JsonText,
     work::Work,
@@ -337,6 +337,14 @@ records! {
         /// Somebody has asked to abort a run that could abort no more. If it has aborted, no
         /// restart is wanted.
         Cancelled {
+            /// The reason, and who gave the command.
+            reason: String,
+        },
+        /// The data of a finished run are erased. It is a snapshot, so the log drops all earlier
+        /// records.
+        Erased {
+            /// What stays.
+            left: Box<ErasedRun>,
             /// The reason, and who gave the command.
             reason: String,
         },

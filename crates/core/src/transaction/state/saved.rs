@@ -291,12 +291,15 @@ impl Known {
 
     /// Whether a branch is known to have ended otherwise than was decided.
     pub fn is_mixed(&self) -> bool {
+        (0..).take(self.branches.len()).any(|at| self.has_ended_against(at))
+    }
+
+    pub(crate) fn has_ended_against(&self, branch: Index) -> bool {
         let commit = self.decision == Some(Decision::Commit);
-        let is_declared =
-            |fate: &Fate| matches!(fate, Fate::Resolved { committed, .. } if *committed != commit);
+        let KnownBranch { fate, is_against, .. } = &self.branches[usize::from(branch)];
+        let is_declared = matches!(fate, Fate::Resolved { committed, .. } if *committed != commit);
         // Whether an abort was announced says nothing about what has happened.
-        let mut branches = (0..).zip(&self.branches);
-        branches.any(|(at, it)| it.is_against || is_declared(&it.fate) && !self.is_on_abort(at))
+        *is_against || is_declared && !self.is_on_abort(branch)
     }
 
     /// Whether it waits for an operator.

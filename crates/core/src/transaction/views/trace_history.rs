@@ -56,6 +56,7 @@ pub(crate) fn write_history_record(record: &Record, f: &mut Formatter<'_>) -> fm
         Record::LeftQueue { at_ms } => write!(f, "LeftQueue at {at_ms}"),
         Record::Extended { by_ms, reason } => write!(f, "Extended by {by_ms} {reason}"),
         Record::Cancelled { reason } => write!(f, "Cancelled {reason}"),
+        Record::Erased { reason, .. } => write!(f, "Erased {reason}"),
         Record::Resumed { branch } => write!(f, "Resumed #{branch}"),
         Record::LateResult { branch, attempt } => write!(f, "LateResult #{branch} {attempt}"),
         Record::Failed { failure } => write!(f, "Failed {failure}"),
