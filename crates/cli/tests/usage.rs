@@ -31,6 +31,8 @@ const COMMANDS: &[&[&str]] = &[
     &["flow", "apply"],
     &["flow", "ls"],
     &["flow", "show"],
+    &["flow", "retry"],
+    &["flow", "skip"],
     &["flow", "rm"],
     &["lock", "run"],
     &["lock", "ls"],

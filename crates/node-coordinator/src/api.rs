@@ -14,6 +14,7 @@ mod commands;
 mod cuts;
 mod details;
 mod dry_run;
+pub(super) mod erase;
 mod extend;
 pub(super) mod joins;
 mod known;

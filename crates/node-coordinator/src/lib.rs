@@ -39,7 +39,7 @@ use prometheus_client::{metrics::gauge::ConstGauge, registry::Registry};
 pub(crate) use self::model::view::details::brief_failures;
 #[doc(hidden)]
 pub use self::{
-    api::{bulk::BulkOperation, scoped::ScopedApi},
+    api::{bulk::BulkOperation, erase::PlannedErasure, scoped::ScopedApi},
     model::{
         CallKind, Filling, NewOutput, Received, SERVICE_REFUSED,
         call_rules::{CallLimit, CallRules, SagaStep},

@@ -134,6 +134,11 @@ macro_rules! ask {
     };
 }
 
+mod copies;
+
+pub use copies::CopiedPage;
+pub(crate) use copies::{COPIES_CHECKS, PAGES_PER_READ, PRUNED_AT_ONCE};
+
 impl OutboxTable {
     /// Connects, and makes this cluster the owner of the table, unless it has one.
     ///
@@ -149,7 +154,11 @@ impl OutboxTable {
         }
     }
 
-    async fn connect(settings: &Settings, limits: RowLimits) -> Result<Self, OutboxFault> {
+    /// Connects, whoever owns the table.
+    ///
+    /// # Errors
+    /// The database could not be reached.
+    pub async fn connect(settings: &Settings, limits: RowLimits) -> Result<Self, OutboxFault> {
         let statement_timeout = settings.statement_timeout;
         let connect = async {
             Ok(match settings.url.starts_with("postgres") {
@@ -188,8 +197,8 @@ impl OutboxTable {
             Ok(open_roles) => {
                 let roles = open_roles.join(", ");
                 let message = format!("whoever has one of these roles can start sagas: {roles}");
-                let cure =
-                    format!("REVOKE ALL ON handfast_outbox, handfast_outbox_owner FROM {roles}");
+                let tables = "handfast_outbox, handfast_outbox_owner, handfast_outbox_taken";
+                let cure = format!("REVOKE ALL ON {tables} FROM {roles}");
                 return Finding::new(Level::Warning, "outbox_open", message, cure);
             }
             Err(fault @ OutboxFault::Missing(_)) => ("outbox_missing", fault),

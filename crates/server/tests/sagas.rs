@@ -2,6 +2,7 @@
 
 mod defaults;
 mod digits;
+mod erasure;
 mod faults;
 pub mod limits;
 mod long_waits;

@@ -6,7 +6,7 @@ mod leases;
 mod opening;
 mod refusals;
 mod strays;
-mod tries;
+pub mod tries;
 
 use serde_json::json;
 

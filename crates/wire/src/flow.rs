@@ -315,7 +315,8 @@ pub struct FlowAction {
     /// `pending`; `failing` while it cannot begin; `done` when it has begun. The transaction shows
     /// its outcome.
     pub state: String,
-    /// Why it has not begun. The node tries again.
+    /// Why it has not begun. The node tries again, unless it has given up, or holds the action
+    /// after a loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }

@@ -1471,7 +1471,10 @@ export type Flow = {
 
 /** The transaction that an overdue run starts. */
 export type FlowAction = {
-  /** Why it has not begun. The node tries again. */
+  /**
+   * Why it has not begun. The node tries again, unless it has given up, or holds the action
+   * after a loss.
+   */
   error?: string;
   /** Its gid. */
   gid: string;
@@ -2084,6 +2087,11 @@ export type Loss = {
   on_hold?: Array<string>;
   /** The parts that may lack something. Empty if nothing is lost. */
   parts?: Array<LostPart>;
+  /**
+   * The rows that the node took from outbox tables in the lost period, and that wait for an
+   * operator: at most 1000.
+   */
+  rows?: Array<LostRow>;
   /** Until when work may be lost; absent if that is not known. */
   until_ms?: number;
 };
@@ -2111,6 +2119,16 @@ export type LostPart = {
   meaning: string;
   /** Its name, such as `locks`; or `directory` if the whole data directory is a copy. */
   part: string;
+};
+
+/** A row of an outbox table whose effect the node's log lacks. */
+export type LostRow = {
+  /** The gid that the row names; absent if the row is invalid. */
+  gid?: string;
+  /** The gid of the transaction that keeps its request. */
+  kept_as: string;
+  /** The resource whose table had it. */
+  resource: string;
 };
 
 /**
@@ -2265,6 +2283,11 @@ export type OutboxStatus = {
   resource: string;
   /** Why rows stay in the table; absent while the node takes all of them. */
   trouble?: string;
+  /**
+   * Why the node keeps no copies of the rows that it takes, so that a restore of the node would
+   * lose them; absent if it keeps them.
+   */
+  without_copies?: string;
 };
 
 /** The outcome of a transaction, as far as it is known. */

@@ -58,6 +58,8 @@ const ON_FILES: &[&str] = &[
     "groups::damage_in_an_event_that_is_handled_does_not_hold_up_its_parked_stream",
     "protocols::after_a_loss_of_the_log_the_members_tell_how_a_run_ended",
     "sagas::a_disk_that_does_not_take_it_is_no_bug",
+    "sagas::erasure::no_file_has_the_text_of_an_erased_run",
+    "sagas::outbox::restores::rows_of_the_lost_period_are_listed_and_held",
     "sagas::outbox::bad_rows::rows_have_the_scope_of_the_tables_token",
     "sagas::slots::a_token_without_payloads_sees_no_key",
     "sagas::what_was_kept_without_limits_is_taken_again_and_runs",

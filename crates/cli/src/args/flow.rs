@@ -66,6 +66,10 @@ pub enum FlowCommand {
         #[arg(long)]
         mermaid: bool,
     },
+    /// Let an action begin that is held because it may have run before a loss.
+    Retry(HeldActions),
+    /// Drop an action that is held because it may have run before a loss.
+    Skip(HeldActions),
     /// Delete a flow, with its runs. The events stay in the store.
     #[command(alias = "delete")]
     Rm {
@@ -74,6 +78,20 @@ pub enum FlowCommand {
         #[command(flatten)]
         destroy: Destroy,
     },
+}
+
+#[derive(Args)]
+pub struct HeldActions {
+    /// The flow's name.
+    pub name: String,
+    /// The run whose action is held.
+    #[arg(required_unless_present = "all")]
+    pub correlationid: Option<String>,
+    /// All held actions of the flow.
+    #[arg(long, conflicts_with = "correlationid")]
+    pub all: bool,
+    #[command(flatten)]
+    pub reason: Reason,
 }
 
 pub(super) fn start(text: &str) -> Result<GroupStart, &'static str> {

@@ -115,6 +115,15 @@ pub enum TxCommand {
     /// Run an aborted saga again, with its input and labels; or all that match a filter. At most
     /// one try commits.
     Restart(Restart),
+    /// Erase the input, outputs, labels and history of a finished transaction; or of all that match
+    /// a filter. Its gid and outcome stay. Cannot be undone.
+    Erase {
+        #[command(flatten)]
+        whom: Whom,
+        /// The reason; kept in the log, so name no person.
+        #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+        reason: String,
+    },
     /// Replace the calls of a branch, and retry it. A changed call has a new idempotency key.
     /// With a filter, edit the same branch of all matching transactions.
     Edit(Box<Edit>),

@@ -57,12 +57,28 @@ pub async fn run(Flow { node, command }: Flow, output: &Output) -> Result<Exit, 
                 false => output.data(&run, |run| run::text(run, now_ms())),
             }
         }
+        FlowCommand::Retry(held) => {
+            let flows = client(&node)?.because(&held.reason).flows();
+            let told = flows.retry_actions(&held.name, held.correlationid.as_deref()).await;
+            told.map_err(unconfirmed)?;
+            output.talk(if held.all { "the held actions begin" } else { "the action begins" });
+        }
+        FlowCommand::Skip(held) => {
+            let flows = client(&node)?.because(&held.reason).flows();
+            let told = flows.skip_actions(&held.name, held.correlationid.as_deref()).await;
+            told.map_err(unconfirmed)?;
+            output.talk(if held.all { "the held actions are dropped" } else { "it is dropped" });
+        }
         FlowCommand::Rm { name, destroy } => {
             let flows = client(&node)?.because(&destroy.reason).flows();
             remove(&flows, &name, destroy.confirm, output).await?;
         }
     }
     Ok(Exit::Ok)
+}
+
+fn unconfirmed(error: Error) -> Failure {
+    Failure::of_change(error, "the command was carried out", "handfast flow show")
 }
 
 fn unshown(error: Error) -> Failure {

@@ -25,6 +25,7 @@ pub async fn run(args: Loss, output: &Output) -> Result<Exit, Failure> {
             output.data(&loss, text);
             let is_prepared = loss.branches.iter().any(|branch| !branch.committed);
             let waits = is_prepared || !loss.on_hold.is_empty() || !loss.held.is_empty();
+            let waits = waits || !loss.rows.is_empty();
             Ok(if waits { Exit::No } else { Exit::Ok })
         }
         LossCommand::End { branch, outcome, reason, anyway, confirm } => {
@@ -45,7 +46,7 @@ pub async fn run(args: Loss, output: &Output) -> Result<Exit, Failure> {
         LossCommand::Resume { reason, moved } => {
             let loss =
                 if moved { hf.resume_moved(&reason).await } else { hf.resume(&reason).await };
-            output.data(&loss?, |loss| match loss.held.len() {
+            output.data(&loss?, |loss| match loss.held.len() + loss.rows.len() {
                 0 => "The node is not on hold any more.".into(),
                 held => format!(
                     "The node is not on hold any more. Transactions that still wait for `handfast \
@@ -85,6 +86,7 @@ fn text(loss: &wire::Loss) -> String {
     for lost in &loss.parts {
         let _ = writeln!(text, "{}: {}", clean(&lost.part), clean(&lost.meaning));
     }
+    text += &rows(&loss.rows);
     if !loss.held.is_empty() {
         text += "\nThese were unfinished, and may have gone on. Look at their participants, then \
                  use `handfast tx retry` or `tx resolve`:\n";
@@ -109,6 +111,21 @@ fn text(loss: &wire::Loss) -> String {
         );
     }
     if text.is_empty() { "The node knows of no loss.".into() } else { text }
+}
+
+fn rows(rows: &[wire::LostRow]) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let row = |row: &wire::LostRow| {
+        let gid = row.gid.clone().unwrap_or_else(|| "?".into());
+        vec![row.resource.clone(), gid, row.kept_as.clone()]
+    };
+    let table = table(&["OUTBOX", "FOR", "KEPT AS"], &Vec::from_iter(rows.iter().map(row)));
+    format!(
+        "\nThese rows were taken in the lost time, and may have run. `handfast tx show` has each \
+         request. Drop it with `outbox rm`, or carry it out with `tx retry`:\n{table}"
+    )
 }
 
 /// The committed branches, then the prepared ones: the operator sees the end of a long text.

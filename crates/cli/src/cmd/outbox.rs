@@ -32,8 +32,14 @@ pub fn lines(outboxes: &[OutboxStatus]) -> String {
         let age = outbox.oldest_row_age_ms.map_or_else(|| no_age.into(), span);
         vec![clean(&outbox.resource), state.into(), age]
     };
+    let without_copies = |outbox: &OutboxStatus| {
+        let why = clean(outbox.without_copies.as_ref()?);
+        let resource = clean(&outbox.resource);
+        Some(format!("A restore of the node would lose the rows of {resource}: {why}\n"))
+    };
+    let notes: String = outboxes.iter().filter_map(without_copies).collect();
     match &Vec::from_iter(outboxes.iter().map(row))[..] {
         [] => String::new(),
-        rows => table(&["OUTBOX", "STATE", "OLDEST ROW"], rows) + "\n",
+        rows => table(&["OUTBOX", "STATE", "OLDEST ROW"], rows) + &notes + "\n",
     }
 }

@@ -2,6 +2,7 @@
 
 mod begin;
 mod dry_run;
+mod erase;
 mod list;
 mod many;
 mod outbox_row;
@@ -48,6 +49,7 @@ pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
             return begin::run(&hf, request.into(), wait, output).await;
         }
         TxCommand::Restart(wanted) => return restart::run(&hf, wanted, output).await,
+        TxCommand::Erase { whom, reason } => return erase::run(&hf, whom, reason, output).await,
         TxCommand::Add { gid, file } => return add(&hf, &gid, file::parsed(&file)?, output).await,
         TxCommand::Signal { gid, name, data, reason } => {
             let hf = hf.because(&reason);

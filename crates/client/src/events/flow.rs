@@ -94,6 +94,35 @@ impl Flows {
         self.link.done(call)
     }
 
+    /// Lets the action of a run begin that is held because it may have run before a loss; without a
+    /// correlation id, all such actions of the flow.
+    ///
+    /// # Errors
+    /// There is no such flow, the run has no held action, or the node did not confirm the command.
+    pub async fn retry_actions(
+        &self,
+        name: &str,
+        correlationid: Option<&str>,
+    ) -> Result<(), Error> {
+        self.tell(name, correlationid, "retry").await
+    }
+
+    /// As [`retry_actions`](Self::retry_actions), but drops the actions.
+    ///
+    /// # Errors
+    /// As [`retry_actions`](Self::retry_actions).
+    pub async fn skip_actions(&self, name: &str, correlationid: Option<&str>) -> Result<(), Error> {
+        self.tell(name, correlationid, "skip").await
+    }
+
+    async fn tell(&self, name: &str, correlationid: Option<&str>, verb: &str) -> Result<(), Error> {
+        let run = correlationid.map(|id| format!("/runs/{}", escape(id))).unwrap_or_default();
+        let path = format!("{}{run}:{verb}", path(name));
+        // A second attempt could reach actions that were held in between.
+        let call = self.link.call_once(Method::POST, path, None, self.link.timeout).await;
+        self.link.done(call)
+    }
+
     /// One page of the runs of a flow.
     ///
     /// # Errors

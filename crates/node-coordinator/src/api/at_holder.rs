@@ -62,6 +62,9 @@ pub(crate) enum ForwardedCommand {
     Signal(wire::SendSignal),
     Reply(wire::SendReply),
     Unused(Box<UnusedSignal>),
+    Erase {
+        reason: String,
+    },
     Bulk {
         command: Box<BulkOperation>,
         scope: Scope,
@@ -123,6 +126,9 @@ impl ChangeTransaction {
             }
             ForwardedCommand::Reply(reply) => encode_response(all.reply(&gid, reply, &by).await),
             ForwardedCommand::Unused(it) => encode_response(all.begin_unused_here(*it).await),
+            ForwardedCommand::Erase { reason } => {
+                encode_response(all.erase_here(&gid, (&reason, &by)).await)
+            }
             ForwardedCommand::Bulk { command, scope } => encode_response(
                 command.give_one(ScopedApi { scope: &scope, ..all }, &gid, &by).await,
             ),

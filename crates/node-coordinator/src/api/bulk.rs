@@ -81,7 +81,10 @@ impl ScopedApi<'_> {
     }
 
     /// Checks the filters of a bulk command.
-    fn bulk_options(self, filter: &wire::TransactionFilter) -> Result<ListOptions, Problem> {
+    pub(super) fn bulk_options(
+        self,
+        filter: &wire::TransactionFilter,
+    ) -> Result<ListOptions, Problem> {
         self.check_limit(filter.limit)?;
         let wire::TransactionFilter { state, resource, saga, prefix, error, .. } = filter;
         let texts = [state, resource, saga, prefix, error];

@@ -5,12 +5,25 @@
 //! A node that runs all transactions asks its own state machines. In a spread cluster the shared
 //! log is read instead, so that one absent node does not stop the lookup.
 
-use handfast_core::share::Blocks;
+use handfast_core::{
+    share::Blocks,
+    transaction::{PauseChange, Record},
+};
 
 use super::Api;
 use crate::model::Rejected;
 
 impl Api {
+    /// Whether an operator has ended a pause of a transaction's delivery, by a retry or an edit.
+    pub async fn was_resumed(&self, gid: &str) -> Result<bool, Rejected> {
+        Ok(self.runs.entries(gid).await?.iter().any(|entry| {
+            matches!(
+                serde_json::from_str(&entry.body),
+                Ok(Record::Stuck { pause: Some(PauseChange::Ends), .. } | Record::Edited { .. })
+            )
+        }))
+    }
+
     /// The index of the first of these gids that a transaction has.
     pub async fn first_known(&self, gids: Vec<String>) -> Result<Option<usize>, Rejected> {
         if self.role.held_blocks() != Blocks::ALL {

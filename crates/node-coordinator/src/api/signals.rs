@@ -100,6 +100,13 @@ impl ScopedApi<'_> {
         if known.as_ref().is_some_and(|known| known.next_try().is_some()) {
             return Err(Problem::new(&codes::TOO_LATE, "the transaction has aborted"));
         }
+        // Not `too_late`, after which a sender refunds.
+        if known.as_ref().is_some_and(Known::is_erased) {
+            let detail =
+                format!("`{gid}` is erased, so it is not known whether it had this signal");
+            let cure = "Look in your own data whether this one is a repeat.";
+            return Err(Problem::new(&codes::WRONG_STATE, detail).cure(cure));
+        }
         if let Some(known) = &known
             && let Some(branch) = ignoring_wait(known, &signal.name, &data)?
         {

@@ -187,6 +187,16 @@ impl Api {
         self.runs.read_unless_store_is_down(move |reader| StoredTries::read(reader, &gid)).await
     }
 
+    /// The gid of the first try of this one's work, and those of the tries that the log has.
+    pub(super) async fn gids_of_tries(&self, gid: &str) -> Result<(String, Vec<String>), Rejected> {
+        let StoredTries { key, states } = self.stored_tries(gid).await?;
+        let mut gids = Vec::from_iter(states.iter().map(|(number, _)| key.gid(*number)));
+        if gids.is_empty() && self.stored_run(gid).await?.is_some() {
+            gids.push(gid.into());
+        }
+        Ok((key.gid(1), gids))
+    }
+
     /// The later try of a gid that has its outcome: the one that has committed or still may, or
     /// else the newest. A try that gave way to an earlier one has aborted beside it.
     pub(super) async fn later_try(&self, gid: &str) -> Result<Option<String>, Rejected> {

@@ -363,8 +363,9 @@ impl Filling {
         outputs.push((self.names.get(usize::from(branch))?.clone(), output.clone()));
         let lack = first_lack(&self.plan, &self.names, branch, &outputs, Certainty::Certain)?;
         Some(format!(
-            "it is done, but its output is longer than {OUTPUT_BYTES_MAX} bytes, and {lack}; let \
-             it return less and retry it, or resolve it as done with a shorter `--output`"
+            "it is done, but its output is longer than {OUTPUT_BYTES_MAX} bytes or was blanked, \
+             and {lack}; let it return less and retry it, or resolve it as done with a shorter \
+             `--output`"
         ))
     }
 

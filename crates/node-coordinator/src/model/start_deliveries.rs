@@ -39,6 +39,8 @@ use super::{
 
 /// The method of the call that carries out the request of an outbox row.
 pub const OUTBOX: &str = "OUTBOX";
+/// The label of a transaction that keeps a row which the node took in the lost period of its log.
+pub const LOST_ROW: &str = "lost_row";
 /// The method of the call that shows an unused signal to an operator. It is always stuck, with its
 /// body as the reason.
 pub(crate) const SIGNAL: &str = "SIGNAL";
@@ -176,6 +178,11 @@ impl Begin {
         let is_own = |terms: &Terms| terms.is_from_outbox && !terms.input.is_empty();
         self.terms.as_ref().is_some_and(is_own)
             && matches!(&self.branches[..], [only] if is_outbox_call(&only.planned.work))
+    }
+
+    pub(crate) fn keeps_lost_row(&self) -> bool {
+        let mut labels = self.terms.iter().flat_map(|terms| &terms.labels);
+        self.keeps_outbox_row() && labels.any(|(name, _)| name == LOST_ROW)
     }
 }
 

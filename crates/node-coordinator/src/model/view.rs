@@ -221,7 +221,10 @@ pub(crate) fn transaction(
             if let Some(Decision::Abort(reason)) = &known.decision {
                 view.reason = Some(abort_reason(reason));
             }
-            let branches = (0..).take(known.branches.len());
+            view.erased = known.is_erased();
+            // How each has ended is erased. They matter again if a later finding needs an operator.
+            let is_shown = !known.is_erased() || !known.finished;
+            let branches = (0..).take(known.branches.len()).filter(|_| is_shown);
             view.branches = branches
                 .map(|at| branch::known(known, live, at, id(known.run, usize::from(at))))
                 .collect();

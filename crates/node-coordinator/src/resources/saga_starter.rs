@@ -141,6 +141,13 @@ fn reply_for_problem(problem: &Problem) -> Reply {
     match problem.wire().status {
         429 | 503 => Reply::Unsent(problem.line()),
         500.. => Reply::Unknown(problem.line()),
+        // Only an operator can find out whether it has run.
+        _ if problem.wire().code == codes::RAN_BEFORE_LOSS.name => Reply::RetryAfter(RetryAfter {
+            detail: problem.line(),
+            after_ms: RetryAfter::NEVER,
+            may_be_done: false,
+            is_worked_on: false,
+        }),
         _ if problem.wire().retryable => retry_later(problem),
         _ => Reply::Broken(problem.line()),
     }

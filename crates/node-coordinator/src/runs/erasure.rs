@@ -16,12 +16,17 @@ use handfast_log::{Entry, Line, LogError, LogReader, Position, sqlite::ListQuery
 use handfast_node_base::template::PUBLISH;
 use handfast_node_features::events::{BranchWork, EVENTS, Events};
 use handfast_runtime::NotTaken;
-use tokio::{sync::mpsc, time::sleep};
+use tokio::{
+    sync::mpsc,
+    time::{sleep, timeout},
+};
 
 use super::Runs;
 
 /// The pause between two searches, while a transaction with a copy is still open.
 const PAUSE: Duration = Duration::from_secs(1);
+/// How long a request waits for the log's readers to let its files be overwritten.
+const OVERWRITTEN_WITHIN: Duration = Duration::from_secs(8);
 /// How many transactions are read at once.
 const PAGE_SIZE: usize = 500;
 /// Takes the place of an erased append. It is no valid append, so it can never run again.
@@ -109,6 +114,18 @@ impl Runs {
         let reader = Arc::clone(&self.reader);
         let read = move || part(&mut erasure, &*reader).map(|found| (erasure, found));
         Ok(self.role.tasks().blocking(read).await.ok_or(NotTaken::Stopped)??)
+    }
+
+    /// Overwrites the bytes of dropped records in the log's files, if its engine can. Returns false
+    /// if some may be left.
+    pub(crate) async fn erase_old_bytes(&self) -> bool {
+        let erased = async {
+            match self.driver.ask(|it| it.log().can_overwrite()).await? {
+                true => self.overwrite(Arc::new([])).await,
+                false => Ok(()),
+            }
+        };
+        timeout(OVERWRITTEN_WITHIN, erased).await.is_ok_and(|erased| erased.is_ok())
     }
 
     async fn overwrite(&self, records: Arc<[Entry]>) -> Result<(), ErasureError> {

@@ -5,6 +5,7 @@
 //! nothing. So each committed row takes effect once, whenever the node or the database stops.
 
 mod ahead;
+mod copies;
 mod drain;
 mod pages;
 mod reader;
@@ -47,6 +48,7 @@ pub(crate) struct Outboxes {
     /// The other databases that could have a table.
     unread: Arc<[Settings]>,
     limits: RowLimits,
+    erasing: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// One table, and what its task knows of it.
@@ -78,6 +80,12 @@ struct OutboxState {
     is_misconfigured: bool,
     /// The oldest of the rows that are set aside, and why they are.
     set_aside: Option<(RowAge, String)>,
+    /// Why it keeps no copies of the rows that it takes.
+    without_copies: Option<String>,
+    /// Whether the log has, or keeps, every row of the copies.
+    are_copies_compared: bool,
+    /// Whether the first page of copies was written after the log's loss.
+    had_no_copies: bool,
 }
 
 /// The age of a row at some moment. It grows while the table cannot be read.
@@ -138,7 +146,7 @@ impl Outboxes {
             ["postgres", "mysql", "mariadb"].iter().any(|kind| it.url.starts_with(kind))
         };
         let unread = others.into_iter().map(|(_, settings)| settings).filter(is_sql).collect();
-        Self { tables, tasks, unread, limits }
+        Self { tables, tasks, unread, limits, erasing: Arc::default() }
     }
 
     /// Takes no more rows. Those that are not deleted are read again at the next start.
@@ -177,6 +185,7 @@ impl Outbox {
         status.resource.clone_from(&self.settings.name);
         status.oldest_row_age_ms = state.waiting.into_iter().chain(aside).map(RowAge::now_ms).max();
         status.trouble = state.trouble.clone().or(why_aside);
+        status.without_copies.clone_from(&state.without_copies);
         status
     }
 

@@ -19,7 +19,7 @@ use handfast_node_features::{
 };
 use handfast_participants::Participant;
 use handfast_storage::{Collection, Restored, Storage};
-use handfast_wire::Searched;
+use handfast_wire::{BulkDone, Erase, Searched};
 use prometheus_client::registry::Registry;
 
 use crate::{
@@ -231,6 +231,18 @@ impl Node {
         self.0.features.outboxes.check(resource).await
     }
 
+    /// Erases finished transactions in scope, and the copies of their outbox rows. `by` is the
+    /// operator.
+    ///
+    /// # Errors
+    /// Some data may be left. The request can be repeated.
+    pub async fn erase(&self, wanted: Erase, scope: &Scope, by: &str) -> Result<BulkDone, Problem> {
+        let transactions = self.transactions().api_within(scope);
+        let plan = transactions.plan_erasure(wanted).await?;
+        self.0.features.outboxes.erase_copies(&plan.gids()).await?;
+        transactions.erase(plan, by).await
+    }
+
     /// Whether everything is well.
     pub fn overview(&self) -> &Overview {
         &self.0.features.overview
@@ -272,10 +284,10 @@ impl Features {
         let flows = Flows::open(context, config, used).map_err(StartError::flows)?;
         opened.flows = Some(flows.clone());
         let held = (locks.clone(), keys.clone(), groups.clone(), flows.clone());
-        let losses = Losses::open(context, coordinator.clone(), held, restored);
-        let watched = (keys.clone(), groups.clone(), projections.clone(), losses.clone());
         let outboxes = Outboxes::open(context, config, &coordinator, &sagas);
         opened.outboxes = Some(outboxes.clone());
+        let losses = Losses::open(context, coordinator.clone(), held, outboxes.clone(), restored);
+        let watched = (keys.clone(), groups.clone(), projections.clone(), losses.clone());
         let started = (flows.clone(), outboxes.clone());
         let overview = Overview::open(context, transactions.clone(), watched, started);
         let subscriptions = Subscriptions::open(context, config, used);

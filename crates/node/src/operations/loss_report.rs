@@ -16,7 +16,11 @@ use handfast_storage::{Part, Restored, Storage, StoreName};
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use crate::choreography::flows::Flows;
+use crate::choreography::{flows::Flows, outboxes::Outboxes};
+
+/// What the loss of idempotency keys means, at a node or a proxy.
+pub const LOST_KEYS: &str = "A request that ended in the lost time runs again if its client repeats \
+    it. Stop the clients that still retry, or check what their requests did.";
 
 /// What the loss of each part means, and what to do.
 const MEANINGS: [(&str, &str); 12] = [
@@ -31,11 +35,7 @@ const MEANINGS: [(&str, &str); 12] = [
         "A lock that was granted in the lost time looks free. Stop the work under locks, or wait \
          for the longest TTL. Fencing tokens go on rising if the clock is right.",
     ),
-    (
-        "keys",
-        "A request that ended in the lost time runs again if its client repeats it. Stop the \
-         clients that still retry, or check what their requests did.",
-    ),
+    ("keys", LOST_KEYS),
     ("groups", "Events that were handled in the lost time are delivered again. None is skipped."),
     (
         "events",
@@ -46,10 +46,9 @@ const MEANINGS: [(&str, &str); 12] = [
     ),
     (
         "subscriptions",
-        "After `handfast loss resume`, they handle the events of the lost time again, so THEIR \
-         SAGAS MAY RUN A SECOND TIME, with new idempotency keys. To prevent that, see \"After a \
-         loss\" in docs/reference/subscriptions.md first. A broker does not repeat what was \
-         acknowledged then: rewind its consumer, or publish it again.",
+        "A message from before the loss whose run the log lacks is parked, because its saga may \
+         have run. `handfast group show NAME` lists these: skip or retry them. A broker does not \
+         repeat what was acknowledged in the lost period: rewind its consumer.",
     ),
     ("schemas", "Register the schemas from the lost period again, in the same order."),
     (
@@ -66,8 +65,9 @@ const MEANINGS: [(&str, &str); 12] = [
     ("flows", "Apply the definitions of the lost time again."),
     (
         "flow-runs",
-        "A run may lack an event of the lost time, though its service has done the work. No run \
-         becomes overdue and no action begins until you resume: append the lost events first.",
+        "A run may lack an event of the lost period, though its service has done the work. No run \
+         becomes overdue until you resume: append the lost events first. An action that may have \
+         run is then held until `handfast flow retry` or `handfast flow skip`.",
     ),
 ];
 
@@ -97,6 +97,7 @@ pub struct Losses {
     keys: Keys,
     groups: Groups,
     flows: Flows,
+    outboxes: Outboxes,
     restored: Option<Arc<Restored>>,
 }
 
@@ -106,10 +107,11 @@ impl Losses {
         context: &Context,
         coordinator: Coordinator,
         (locks, keys, groups, flows): (Locks, Keys, Groups, Flows),
+        outboxes: Outboxes,
         restored: Option<Restored>,
     ) -> Self {
         let (context, restored) = (context.clone(), restored.map(Arc::new));
-        let losses = Self { context, coordinator, locks, keys, groups, flows, restored };
+        let losses = Self { context, coordinator, locks, keys, groups, flows, outboxes, restored };
         let wire::Loss { on_hold, parts, held, backup, from_ms, .. } = losses.known();
         let (on_hold, held) = (on_hold.join(", "), held.len());
         let parts: Vec<_> = parts.into_iter().map(|lost| lost.part).collect();
@@ -136,7 +138,9 @@ impl Losses {
     /// The node must not answer, or its log cannot be read.
     pub async fn status(&self) -> Result<wire::Loss, Problem> {
         self.context.ownership.check().await?;
-        Ok(self.coordinator.complete_loss_report(|| self.known()).await?)
+        let mut loss = self.coordinator.complete_loss_report(|| self.known()).await?;
+        Box::pin(self.outboxes.add_lost_rows(&mut loss)).await?;
+        Ok(loss)
     }
 
     /// Ends the hold, and returns what the node still cannot know. Held transactions go on waiting

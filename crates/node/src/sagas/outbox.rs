@@ -9,6 +9,7 @@
 mod carry_out;
 mod deliveries;
 mod keep;
+mod lost;
 mod turns;
 mod waiting;
 
@@ -27,6 +28,7 @@ use tokio::time::{Instant, sleep};
 pub(crate) use self::{
     carry_out::{CarryOutRow, RowResult},
     keep::{KeptBecause, may_come_later},
+    lost::CopiedRow,
     turns::{RowLane, RowTurn},
     waiting::WaitingRows,
 };
@@ -50,6 +52,9 @@ pub(crate) struct RowOrigin {
     pub(crate) written_at_ms: u64,
     /// That of the resource's `outbox_token`.
     pub(crate) scope: Option<Scope>,
+    /// Whether it is the copy of a row that the node took in the lost period of its log.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_lost: bool,
 }
 
 /// A row on its way to the node that holds its gid.

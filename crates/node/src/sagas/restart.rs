@@ -281,6 +281,9 @@ pub(super) fn saga_of(known: &Known) -> Result<(&str, u32), Problem> {
 
 /// The input of a run, with its defaults.
 pub(super) fn input_of(known: &Known) -> Result<serde_json::Value, Rejected> {
+    if known.is_erased() {
+        return Err(Rejected::WrongState("the run is erased, so its input is gone".into()));
+    }
     let input = known.plan.as_ref().and_then(|plan| serde_json::from_str(&plan.terms.input).ok());
     input.ok_or(Rejected::Damaged)
 }

@@ -43,6 +43,8 @@ pub struct Start {
     pub(crate) origin: StartOrigin,
     /// When its row was written, if it comes from an outbox table.
     pub(crate) row_written_ms: Option<u64>,
+    /// Whether an operator runs a row anew that the log has lost.
+    pub(crate) is_of_lost_row: bool,
     /// That of its row among those that are stored at once.
     pub(crate) turn: Option<Arc<RowTurn>>,
     /// The caller's trace, in which the run's spans are. By default the run begins its own.
@@ -82,6 +84,7 @@ impl Start {
             request,
             origin: StartOrigin::Request,
             row_written_ms: None,
+            is_of_lost_row: false,
             turn: None,
             trace: Trace::default(),
             scope: Scope::ALL,
@@ -167,6 +170,11 @@ impl<'a> StartAtHolder<'a> {
             && let Some(newest) = Box::pin(self.repeat_of_restarted(&request)).await?
         {
             return Ok(newest);
+        }
+        if let Some(gid) = request.gid.as_ref().filter(|_| definitions.lost_at_ms().is_some())
+            && !start.is_of_lost_row
+        {
+            Box::pin(definitions.refuse_if_lost(gid)).await?;
         }
         let response = WantedResponse::of(&request);
         let run = self.begin_or_repeat(request).await?;

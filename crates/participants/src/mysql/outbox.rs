@@ -13,8 +13,8 @@ use super::errors::{self, NO_SUCH_TABLE};
 use crate::{
     Settings,
     outbox::{
-        OutboxFault, OutboxRow, OutboxSurvey, PAGE_ROWS, RowLimits, SHORT_BYTES, WantedRows,
-        survey_query,
+        COPIES_CHECKS, CopiedPage, OutboxFault, OutboxRow, OutboxSurvey, PAGE_ROWS, PAGES_PER_READ,
+        PRUNED_AT_ONCE, RowLimits, SHORT_BYTES, WantedRows, survey_query,
     },
 };
 
@@ -159,6 +159,59 @@ impl MysqlOutbox {
             *number = column(&mut row, at + 1)?;
         }
         Ok(OutboxSurvey::new(column(&mut row, 0)?, numbers))
+    }
+
+    pub(crate) async fn last_copy(&mut self) -> Result<Option<(i64, i64)>, OutboxFault> {
+        const LAST: &str =
+            "SELECT taken_ms, loss_ms FROM handfast_outbox_taken ORDER BY taken_ms DESC LIMIT 1";
+        for check in COPIES_CHECKS {
+            self.conn.query_drop(check).await?;
+        }
+        let last = self.conn.query_first::<Row, _>(LAST).await?;
+        last.map(|mut row| Ok((column(&mut row, 0)?, column(&mut row, 1)?))).transpose()
+    }
+
+    pub(crate) async fn add_copies(&mut self, page: &CopiedPage) -> Result<(), OutboxFault> {
+        const ADD: &str = "INSERT INTO handfast_outbox_taken (taken_ms, loss_ms, gids, requests) \
+            VALUES (?, ?, ?, ?)";
+        let values = (page.taken_ms, page.loss_ms, &*page.gids, &*page.requests);
+        Ok(self.conn.exec_drop(ADD, values).await?)
+    }
+
+    pub(crate) async fn copies_after(
+        &mut self,
+        taken_ms: i64,
+        gids: Option<&[&str]>,
+    ) -> Result<Vec<CopiedPage>, OutboxFault> {
+        let has = |gid: &&str| format!("FIND_IN_SET(x'{}', gids)", crate::hex::hex(gid.as_bytes()));
+        let has_any = gids.map(|gids| Vec::from_iter(gids.iter().map(has)).join(" OR "));
+        let query = format!(
+            "SELECT taken_ms, loss_ms, gids, requests FROM handfast_outbox_taken \
+             WHERE taken_ms > {taken_ms} AND ({}) ORDER BY taken_ms LIMIT {PAGES_PER_READ}",
+            has_any.as_deref().unwrap_or("TRUE")
+        );
+        let page = |row: &mut Row| {
+            Ok(CopiedPage {
+                taken_ms: column(row, 0)?,
+                loss_ms: column(row, 1)?,
+                gids: column(row, 2)?,
+                requests: column(row, 3)?,
+            })
+        };
+        self.conn.query::<Row, _>(query).await?.iter_mut().map(page).collect()
+    }
+
+    pub(crate) async fn replace_copies(&mut self, page: &CopiedPage) -> Result<(), OutboxFault> {
+        const UPDATE: &str = "UPDATE handfast_outbox_taken SET requests = ? WHERE taken_ms = ?";
+        Ok(self.conn.exec_drop(UPDATE, (&*page.requests, page.taken_ms)).await?)
+    }
+
+    pub(crate) async fn prune_copies(&mut self, taken_ms: i64) -> Result<(), OutboxFault> {
+        let delete = format!(
+            "DELETE FROM handfast_outbox_taken WHERE taken_ms < {taken_ms} \
+             ORDER BY taken_ms LIMIT {PRUNED_AT_ONCE}"
+        );
+        Ok(self.conn.query_drop(delete).await?)
     }
 
     async fn one_row(&mut self, query: &str) -> Result<Row, OutboxFault> {

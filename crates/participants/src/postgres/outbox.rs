@@ -3,14 +3,18 @@
 use std::{collections::BTreeSet, time::Instant};
 
 use handfast_core::outbox::{ReadFloor, WriterWatch};
-use tokio_postgres::{Error, error::SqlState, types::Type};
+use tokio_postgres::{
+    Error, Row,
+    error::SqlState,
+    types::{ToSql, Type},
+};
 
 use super::connect::{Connection, Connector, refuse_shared_sessions};
 use crate::{
     Settings,
     outbox::{
-        OutboxFault, OutboxRow, OutboxSurvey, PAGE_ROWS, RowLimits, SHORT_BYTES, WantedRows,
-        survey_query,
+        COPIES_CHECKS, CopiedPage, OutboxFault, OutboxRow, OutboxSurvey, PAGE_ROWS, PAGES_PER_READ,
+        PRUNED_AT_ONCE, RowLimits, SHORT_BYTES, WantedRows, survey_query,
     },
     refusal::with_causes,
 };
@@ -197,5 +201,72 @@ impl PostgresOutbox {
             *number = row.try_get(at + 1)?;
         }
         Ok(OutboxSurvey::new(row.try_get(0)?, numbers))
+    }
+}
+
+impl PostgresOutbox {
+    pub(crate) async fn last_copy(&self) -> Result<Option<(i64, i64)>, OutboxFault> {
+        const LAST: &str =
+            "SELECT taken_ms, loss_ms FROM handfast_outbox_taken ORDER BY taken_ms DESC LIMIT 1";
+        let client = &self.connection.client;
+        client.batch_execute(&COPIES_CHECKS.join("; ")).await?;
+        let last = client.query_typed(LAST, &[]).await?.pop();
+        last.map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).transpose()
+    }
+
+    pub(crate) async fn add_copies(&self, page: &CopiedPage) -> Result<(), OutboxFault> {
+        const ADD: &str = "INSERT INTO handfast_outbox_taken (taken_ms, loss_ms, gids, requests) \
+            VALUES ($1, $2, $3, $4)";
+        let values: [(&(dyn ToSql + Sync), _); 4] = [
+            (&page.taken_ms, Type::INT8),
+            (&page.loss_ms, Type::INT8),
+            (&page.gids, Type::TEXT),
+            (&page.requests, Type::BYTEA),
+        ];
+        self.connection.client.execute_typed(ADD, &values).await?;
+        Ok(())
+    }
+
+    pub(crate) async fn copies_after(
+        &self,
+        taken_ms: i64,
+        gids: Option<&[&str]>,
+    ) -> Result<Vec<CopiedPage>, OutboxFault> {
+        let query = format!(
+            "SELECT taken_ms, loss_ms, gids, requests FROM handfast_outbox_taken \
+             WHERE taken_ms > {taken_ms} AND ($1 IS NULL OR string_to_array(gids, ',') && $1) \
+             ORDER BY taken_ms LIMIT {PAGES_PER_READ}"
+        );
+        let rows = self.connection.client.query_typed(&query, &[(&gids, Type::TEXT_ARRAY)]).await?;
+        let page = |row: &Row| {
+            Ok(CopiedPage {
+                taken_ms: row.try_get(0)?,
+                loss_ms: row.try_get(1)?,
+                gids: row.try_get(2)?,
+                requests: row.try_get(3)?,
+            })
+        };
+        rows.iter().map(page).collect()
+    }
+
+    /// An erasure is reported as done, so its commit must be durable.
+    pub(crate) async fn replace_copies(&self, page: &CopiedPage) -> Result<(), OutboxFault> {
+        let client = &self.connection.client;
+        let update = format!(
+            "UPDATE handfast_outbox_taken SET requests = $1 WHERE taken_ms = {}",
+            page.taken_ms
+        );
+        client.batch_execute("RESET synchronous_commit").await?;
+        client.execute_typed(&update, &[(&page.requests, Type::BYTEA)]).await?;
+        Ok(())
+    }
+
+    pub(crate) async fn prune_copies(&self, taken_ms: i64) -> Result<(), OutboxFault> {
+        let delete = format!(
+            "DELETE FROM handfast_outbox_taken WHERE taken_ms = ANY(ARRAY(\
+             SELECT taken_ms FROM handfast_outbox_taken WHERE taken_ms < {taken_ms} \
+             ORDER BY taken_ms LIMIT {PRUNED_AT_ONCE}))"
+        );
+        Ok(self.connection.client.batch_execute(&delete).await?)
     }
 }

@@ -46,16 +46,7 @@ pub(crate) fn routes() -> Routes<Api> {
 #[cfg(feature = "openapi")]
 #[derive(utoipa::OpenApi)]
 #[openapi(paths(
-    apply,
-    list,
-    show,
-    delete,
-    retry_all,
-    skip_all,
-    list_runs,
-    show_run,
-    retry_one,
-    skip_one
+    apply, list, show, delete, retry_all, skip_all, list_runs, show_run, retry_one, skip_one
 ))]
 pub(crate) struct Document;
 

@@ -67,6 +67,7 @@ pub(crate) fn routes() -> Routes<Api> {
         .scoped(POST, "/v1/transactions:resolve", Operate, bulk::resolve)
         .scoped(POST, "/v1/transactions:rerun", Operate, bulk::rerun)
         .scoped(POST, "/v1/transactions:extend", Operate, bulk::extend)
+        .scoped(POST, "/v1/transactions:erase", Operate, bulk::erase)
         .scoped(POST, "/v1/transactions:restart", Operate, restart::restart_many)
 }
 
@@ -110,6 +111,7 @@ where
         bulk::resolve,
         bulk::rerun,
         bulk::extend,
+        bulk::erase,
         restart::restart,
         restart::restart_many,
     ),

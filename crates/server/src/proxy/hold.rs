@@ -6,7 +6,7 @@ use axum::{
     http::Method,
 };
 use handfast_client::wire;
-use handfast_node::keys::Keys;
+use handfast_node::{keys::Keys, loss::LOST_KEYS, operator::needed_reason};
 
 use crate::http::{
     Problem,
@@ -15,9 +15,6 @@ use crate::http::{
     codes,
     door::Routes,
 };
-
-const MEANING: &str = "A request that ended in the lost time runs again if its client repeats it. \
-    Stop the clients that still retry, or check what their requests did.";
 
 /// Also tells the log if the proxy starts on hold.
 pub(super) fn routes(keys: &Keys) -> Routes<Keys> {
@@ -33,16 +30,18 @@ pub(super) fn routes(keys: &Keys) -> Routes<Keys> {
 }
 
 fn loss(keys: &Keys) -> wire::Loss {
-    let (hold, mut loss) = (keys.hold(), wire::Loss::default());
+    let hold = keys.hold();
+    let mut loss = wire::Loss::default();
     loss.on_hold.extend(hold.is_on().then(|| hold.name().into()));
     loss.until_ms = hold.lost_at_ms();
-    let part = wire::LostPart { part: hold.name().into(), meaning: MEANING.into() };
+    let part = wire::LostPart { part: hold.name().into(), meaning: LOST_KEYS.into() };
     loss.parts.extend(loss.until_ms.map(|_| part));
     loss
 }
 
 async fn resume(State(keys): State<Keys>, request: Request) -> Result<Json<wire::Loss>, Problem> {
     let wire::Because { reason } = body::json_or_empty(request).await?;
+    let reason = needed_reason(reason)?;
     let ended = keys.end_hold().await;
     ended.map_err(|why| Problem::new(&codes::NOT_WRITTEN, why.to_string()))?;
     tracing::warn!(reason, "an operator let the proxy resume after a loss");

@@ -11,8 +11,8 @@ use axum::{
     http::Method,
 };
 use handfast_client::wire;
-use handfast_node::{Config, StartError};
-use handfast_storage::directory::{accept_copy, awaits_operator};
+use handfast_node::{Config, StartError, operator::needed_reason};
+use handfast_storage::directory::{accept_copy, awaits_operator, state_documents};
 
 use super::ServeError;
 use crate::{
@@ -63,7 +63,9 @@ fn app(config: &Config) -> App {
         .on(Method::GET, "/readyz", Access::Everybody, async || not_ready())
         .on(Method::GET, "/v1/loss", Read, async || Json(loss()))
         .on(Method::POST, "/v1/loss:resume", Operate, resume);
-    let door = crate::api::door(config, Auth::of(config), Room::of(config));
+    let auth = Auth::of(config);
+    auth.ended_logins().keep_in(state_documents(&config.data_dir));
+    let door = crate::api::door(config, auth, Room::of(config));
     let only_loss = door.with_condition(|path| {
         Box::pin(ready(if path.starts_with("/v1/loss") { Ok(()) } else { Err(not_ready()) }))
     });
@@ -92,6 +94,7 @@ async fn resume(
     if !moved {
         return Err(Problem::new(&codes::ON_HOLD, CAUSE).cure(CURE));
     }
+    let reason = needed_reason(reason)?;
     accept_copy(&data_dir).map_err(|why| Problem::new(&codes::NOT_WRITTEN, why.to_string()))?;
     tracing::warn!(reason, %by, "an operator says that the data directory was moved");
     Ok(Json(wire::Loss::default()))

@@ -2,6 +2,7 @@
 
 mod bad_rows;
 mod outages;
+mod restores;
 pub mod shop;
 mod tables;
 

@@ -35,6 +35,7 @@ fn body(line: &str, lease: &str) -> Option<Json> {
         | "transactions:abort"
         | "transactions:retry"
         | "transactions:restart"
+        | "transactions:erase"
         | "transactions:rerun" => json!({ "filter": filter, "reason": reason }),
         "transactions:extend" => json!({ "filter": filter, "by": "1h", "reason": reason }),
         "transactions:edit" => {

@@ -146,7 +146,7 @@ async fn forgotten_tries_abort_again_and_call_nothing() {
     assert_eq!(service.calls(), [""; 0]);
 }
 
-fn copy(from: &Path, to: &Path) {
+pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         match entry.path().is_dir() {

@@ -44,6 +44,9 @@ pub fn page(t: &TransactionView, has_details: bool, now_ms: u64) -> String {
     };
     let mut text = format!("{}  {}{stuck}\n\n", t.gid, state_word(t.state));
     let _ = writeln!(text, "  {}", meaning(t, now_ms));
+    if t.erased {
+        text.push_str("  Its input, outputs, labels and history are erased.\n");
+    }
     if t.past_no_return && t.state == State::Running {
         text.push_str("  It is past its point of no return: nothing aborts it.\n");
     }

@@ -63,6 +63,10 @@ impl ScopedApi<'_> {
         let tries = api.tries_of(gid, &self.aborted_run(gid).await?.0).await?;
         // This second look follows the list, so a listed try that is its restart is known as such.
         let (known, live) = self.aborted_run(gid).await?;
+        if known.is_erased() && known.next_try().is_none() {
+            let detail = format!("`{gid}` is erased, so its input is gone");
+            return Err(Problem::new(&codes::WRONG_STATE, detail).cure("Start a new run."));
+        }
         let number = split(gid).1;
         let is_superseded = tries.states.iter().any(|(other, _)| *other > number);
         let shown = api.show(gid, false).await?;

@@ -174,6 +174,7 @@ const ASKED_BACK: &str = "its caller sent no commit or abort; its local transact
 
 fn line_of_record(view: &wire::TransactionView, record: Record) -> Line {
     let name = |at: Index| view.branches.get(usize::from(at)).map(|branch| branch.name.clone());
+    let is_wait = |at: Index| view.branches.get(usize::from(at)).is_some_and(|it| it.wait);
     match record {
         Record::Delegated(case) => Line::all("delegated", view, &case),
         Record::Decided { decision, case } => decided(view, &decision, case.as_ref()),
@@ -209,7 +210,7 @@ fn line_of_record(view: &wire::TransactionView, record: Record) -> Line {
             let (what, call) = done(view, branch);
             Line::of(what, name(branch), bounded(output.0)).after(call, tried)
         }
-        Record::Applied { branch, .. } if view.branches[usize::from(branch)].wait => {
+        Record::Applied { branch, .. } if is_wait(branch) => {
             let find = format!("see `handfast tx ls --label for={}`", without_try(&view.gid));
             Line::of("signal unused", name(branch), find)
         }
@@ -234,6 +235,7 @@ fn line_of_record(view: &wire::TransactionView, record: Record) -> Line {
             Line::of("cancellation too late", None, reason)
         }
         Record::Cancelled { reason } => Line::of("cancelled after its abort", None, reason),
+        Record::Erased { reason, .. } => Line::of("erased", None, reason),
         Record::Finished => Line::of("finished", None, ""),
         Record::Listed { .. } | Record::ItemEnded { .. } => items::line_of_record(view, record),
         Record::Reached { branch }

@@ -21,7 +21,7 @@ const BODIES_BYTES_MAX: usize = 4 << 20;
 
 /// Adds the values to a view that has its calls.
 pub(crate) fn add_values(view: &mut TransactionView, known: &Known, live: &Live) {
-    let Some(plan) = &known.plan else { return };
+    let Some(plan) = known.plan.as_ref().filter(|_| !known.is_erased()) else { return };
     view.input = serde_json::from_str(&plan.terms.input).ok();
     let mut bytes = 0;
     for (at, planned) in plan.branches.iter().enumerate() {

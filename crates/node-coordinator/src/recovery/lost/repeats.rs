@@ -30,7 +30,7 @@ impl Recovery {
     /// Refuses a new transaction that wants locks which are on hold, or that may have run in the
     /// lost time without leaving a mark.
     pub(crate) async fn check_hold(&self, begin: &Begin) -> Result<(), Problem> {
-        if self.runs.look(&begin.gid).await?.is_some() {
+        if begin.keeps_lost_row() || self.runs.look(&begin.gid).await?.is_some() {
             return Ok(());
         }
         let leaves_mark = |branch: &Branch| {

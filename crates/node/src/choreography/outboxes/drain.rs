@@ -68,6 +68,7 @@ impl Outbox {
         let loaded = self.sagas.load_waiting_rows(&self.resources).await;
         loaded.map_err(|problem| OutboxFault::Failed(problem.line()))?;
         let mut table = OutboxTable::open(&self.settings, self.limits).await?;
+        Box::pin(reader.open_copies(&mut table)).await?;
         let mut next_table = JoinSet::new();
         let mut floor = ReadFloor::default();
         let mut has_moved = false;
@@ -109,6 +110,7 @@ impl Outbox {
                     (floor, is_complete) = (ReadFloor::default(), false);
                 }
                 self.note_set_aside(&survey);
+                Box::pin(reader.maintain_copies(&mut table)).await?;
                 Box::pin(self.sagas.sweep_waiting_rows()).await;
             }
             if is_complete {

@@ -46,6 +46,7 @@ impl TableReader<'_> {
         let oldest = |rows: &[&OutboxRow]| rows.iter().map(|row| row.age_ms).max().map(RowAge::new);
         outbox.state.lock().waiting = oldest(&rows);
         let mut parsed = self.parse(&rows, read_at_ms);
+        self.copy_rows(table, &parsed).await?;
         let mut results = StoredRows::new();
         for (row, is_repeat) in rows.iter().zip(self.find_repeats(&rows, &parsed).await) {
             if !matches!(is_repeat, Ok(false)) {
@@ -67,6 +68,7 @@ impl TableReader<'_> {
         }
         let (stored, left): (Vec<_>, Vec<_>) =
             rows.into_iter().partition(|row| is_stored(row.number));
+        self.copied_ids = left.iter().map(|row| row.id.clone()).collect();
         if !stored.is_empty() {
             stop_point::reach("outbox_rows_stored");
             table.delete(&stored).await?;

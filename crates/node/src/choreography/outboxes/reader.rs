@@ -12,7 +12,7 @@ use handfast_node_coordinator::Coordinator;
 use handfast_participants::outbox::OutboxRow;
 use tokio::time::Instant;
 
-use super::Outbox;
+use super::{Outbox, copies::Copying};
 use crate::sagas::outbox::{RowOrigin, RowResult, RowToStore};
 
 /// No operator has dropped or mended a younger row, which a restore has then brought back.
@@ -33,6 +33,11 @@ pub(super) struct TableReader<'a> {
     pub(super) cancelled_before: HashSet<String>,
     /// The stored sagas for which no kept start waits.
     pub(super) sagas_without_waiting: HashSet<String>,
+    pub(super) copying: Copying,
+    /// The rows that were copied, and have stayed in the table.
+    pub(super) copied_ids: HashSet<String>,
+    /// After a loss: the time of the last page of copies that was compared with the log.
+    pub(super) compared_to_ms: i64,
 }
 
 impl<'a> TableReader<'a> {
@@ -45,6 +50,9 @@ impl<'a> TableReader<'a> {
             looked_ahead: None,
             cancelled_before: HashSet::new(),
             sagas_without_waiting: HashSet::new(),
+            copying: Copying::Off { since: Instant::now() },
+            copied_ids: HashSet::new(),
+            compared_to_ms: 0,
         }
     }
 
@@ -58,6 +66,7 @@ impl<'a> TableReader<'a> {
                 number: row.number,
                 written_at_ms: read_at_ms.saturating_sub(row.age_ms),
                 scope: scope.clone(),
+                is_lost: false,
             };
             sagas.read_row(origin, row.request.as_deref().unwrap_or_default())
         };

@@ -26,7 +26,8 @@ impl Subscriber {
     pub(super) fn why_parked(&self, event: &StoredEvent) -> Option<String> {
         self.settings.broker.as_ref()?;
         // That doubt ends by itself if the log has the message's run.
-        let why = field(&event.metadata, held::PARKED).filter(|it| MayHaveRun.read(it).is_none())?;
+        let why =
+            field(&event.metadata, held::PARKED).filter(|it| MayHaveRun.read(it).is_none())?;
         (self.is_gap(event) || !self.is_retried_by_operator(event)).then_some(why)
     }
 

@@ -107,6 +107,9 @@ impl Definitions {
                 self.start_for_row(origin, (gid, start), delay_ms_min, turn).await?
             }
             Request::Deliver(it) => {
+                if !origin.is_lost {
+                    self.refuse_if_lost(gid).await?;
+                }
                 let turn = turn.map(Arc::as_ref);
                 Box::pin(self.store_delivery((origin, text), *it, delay_ms_min, turn)).await?;
             }
@@ -161,6 +164,7 @@ impl Definitions {
         let mut start = Start::new(&row.saga, request);
         start.origin = StartOrigin::Commit(terms);
         start.row_written_ms = Some(origin.written_at_ms);
+        start.is_of_lost_row = origin.is_lost;
         start.turn = turn.cloned();
         start.scope = scope;
         start.marked_route = row.marked_route;

@@ -6,7 +6,11 @@ use handfast_node_base::{
     platform::{context::Unlimited, scope::Hide as _},
     problem::{Problem, codes},
 };
-use handfast_node_coordinator::{Begin, checks::Trace, start_deliveries::OUTBOX};
+use handfast_node_coordinator::{
+    Begin,
+    checks::Trace,
+    start_deliveries::{LOST_ROW, OUTBOX},
+};
 use handfast_saga::SAGAS;
 use handfast_wire::{self as wire, outbox::Request};
 use serde::{Deserialize, Serialize};
@@ -44,6 +48,8 @@ pub(crate) enum KeptBecause {
     GidIsCancelled(String),
     /// It waits for this saga, behind the earlier starts that do.
     AwaitsSaga(String),
+    /// The log has lost what became of it.
+    Lost,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -99,7 +105,7 @@ impl Definitions {
         body: Option<serde_json::Value>,
     ) -> Result<Begin, Problem> {
         let request = Request::parse(&row.text).ok();
-        let gid = request.as_ref().and_then(|request| row.origin.gid_of(request));
+        let gid = Some(row.about().to_owned()).filter(|gid| !gid.is_empty());
         let call =
             wire::Call { body, ..wire::Call::new(OUTBOX, &format!("/{}", row.origin.resource)) };
         // A start behind a signal that waits for this very start would never be made.
@@ -135,6 +141,7 @@ impl Definitions {
             _ => wire::Labels::new(),
         };
         let cause = match &row.because {
+            _ if row.origin.is_lost => (LOST_ROW, Some("true".into())),
             KeptBecause::AwaitsSaga(saga) => (AWAITED_SAGA, Some(saga.clone())),
             KeptBecause::Done(Some(WithoutEffect::Dropped)) => ("result", Some("dropped".into())),
             KeptBecause::Done(Some(WithoutEffect::Unused)) => ("result", Some("unused".into())),
@@ -196,6 +203,9 @@ impl Definitions {
         let input = plan.as_deref().and_then(KeptInput::of).ok_or_else(|| {
             Problem::new(&codes::WRONG_WORK, "this transaction keeps no row of an outbox table")
         })?;
+        if matches!(input.because, KeptBecause::Lost) {
+            self.check_resumed(gid, input.text(body)).await?;
+        }
         Box::pin(self.carry_out_input(&input, body)).await.map_err(|mut problem| {
             problem.hide(&input.outbox_row.scope());
             // The row's transaction shows no cure, and a restored node may have lost the saga.

@@ -170,7 +170,9 @@ impl Definitions {
         let Some(plan) = run.filter(|run| !run.finished).and_then(|run| run.plan) else {
             return Ok(None);
         };
-        let input = KeptInput::of(&plan).filter(|it| matches!(it.because, KeptBecause::Untried));
+        let may_wait =
+            |it: &KeptInput| matches!(it.because, KeptBecause::Untried | KeptBecause::Lost);
+        let input = KeptInput::of(&plan).filter(may_wait);
         let work = plan.branches.first().map(|branch| &branch.work);
         let (Some(input), Some(Work::Calls(calls))) = (input, work) else { return Ok(None) };
         let call = template::render(&calls.act, &plan.terms.input, &[]).ok();
@@ -181,7 +183,7 @@ impl Definitions {
     }
 
     /// At least `limit` open transactions, or all of them.
-    async fn open_with_labels(
+    pub(super) async fn open_with_labels(
         &self,
         labels: Vec<String>,
         limit: usize,

@@ -26,7 +26,7 @@ impl Definitions {
         let is_valid = |gid: &&str| handfast_core::id::check_name(gid).is_ok();
         let Some(gid) = request.gid.as_deref().filter(is_valid) else { return Ok(None) };
         let run = self.transactions.coordinator().api().stored_run(gid).await?;
-        let Some(run) = run else { return Ok(None) };
+        let Some(run) = run.filter(|run| !run.is_erased()) else { return Ok(None) };
         let Ok((saga, version)) = saga_of(&run) else { return Ok(None) };
         let resources = run.branches.iter().map(|branch| branch.resource.as_str());
         if saga != start.saga

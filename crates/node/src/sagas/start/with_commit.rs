@@ -186,6 +186,7 @@ impl Start {
             request,
             origin: StartOrigin::Commit(start.terms.clone()),
             row_written_ms: None,
+            is_of_lost_row: false,
             turn: None,
             trace,
             scope: start.terms.scope.clone(),

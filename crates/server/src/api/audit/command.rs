@@ -39,7 +39,7 @@ const WITH_DRY_RUN: [&str; 2] = ["POST /v1/transactions", "POST /v1/resources/{n
 /// The fields of a body or a query that are kept. Any other may hold secrets or personal data.
 const ARGUMENTS: &str = "after again anyway attempt before branch branch.name by compatibility \
     dry_run filter.after filter.error filter.limit filter.prefix filter.resource filter.saga \
-    filter.since_ms filter.state filter.until_ms filter.waiting fresh_key key lock max_age_ms \
+    filter.since_ms filter.state filter.until_ms filter.waiting fresh_key gid key lock max_age_ms \
     max_count name only_keys outcome outlast_barriers position prefix resource saga since_ms step \
     stream token type until version";
 /// Longer names and arguments are cut.

@@ -173,6 +173,27 @@ pub(super) async fn extend(
     Ok(Told(api.transactions().api_within(&scope).bulk(command, &by.0).await?))
 }
 
+/// Erases the data of one finished transaction, or of those of one page.
+///
+/// Its other tries, unused signals and outbox rows are erased with it. If one of them is not
+/// finished, it is refused. It keeps its gid and outcome, so a repeated start still runs nothing.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/transactions:erase", tag = "transactions",
+    params(How),
+    request_body = wire::Erase, responses(Told)
+))]
+pub(super) async fn erase(
+    State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
+    Extension(by): Extension<Caller>,
+    QueryParams(how): QueryParams<How>,
+    request: Request,
+) -> Result<Told, Problem> {
+    let mut wanted: wire::Erase = body::json(request).await?;
+    wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
+    Ok(Told(Box::pin(api.erase(wanted, &scope, &by.0)).await?))
+}
+
 /// Whether this is a dry run. The other parameters are only for commands to one transaction.
 pub(super) fn is_dry(how: &How, body: Option<bool>) -> Result<bool, Problem> {
     how.is_anyway("bulk command")?;

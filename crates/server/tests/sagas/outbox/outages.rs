@@ -73,7 +73,7 @@ async fn a_payment_counts_by_its_rows_time_and_a_late_one_waits_for_an_operator(
         shop.is_drained().await;
         let (_, answer) = stuck(&world, &row_for(&world, "late").await).await;
         assert!(answer.contains("has not used the signal `payment`"), "{answer}");
-        assert_eq!(listed(&world, "state=stuck").await.len(), 1);
+        shows_rows(&world, "state=stuck", 1).await;
     };
     join_all([(SERVERS[0], 1), (SERVERS[0], 600), (SERVERS[1], 600)].map(on_server)).await;
 }
@@ -163,7 +163,8 @@ async fn a_second_payment_waits_for_an_operator_unless_its_wait_drops_it() {
 }
 
 /// Waits until a list has so many transactions.
-async fn shows_rows(world: &World, query: &str, count: usize) -> Vec<Json> {
+/// A list learns that a transaction is stuck a moment after the transaction shows it.
+pub(super) async fn shows_rows(world: &World, query: &str, count: usize) -> Vec<Json> {
     let pauses = Pauses::start();
     let looks = async {
         loop {

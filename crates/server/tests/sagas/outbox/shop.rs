@@ -58,7 +58,8 @@ impl Shop {
         let mut shop = Self { name, url, server, connection };
         let grants = format!(
             "GRANT SELECT, DELETE ON handfast_outbox TO {user}; \
-             GRANT SELECT, INSERT ON handfast_outbox_owner TO {user}"
+             GRANT SELECT, INSERT ON handfast_outbox_owner TO {user}; \
+             GRANT SELECT, INSERT, UPDATE, DELETE ON handfast_outbox_taken TO {user}"
         );
         for statement in [&*creation, schema, &grants].into_iter().flat_map(|all| all.split(';')) {
             if !statement.trim().is_empty() {
@@ -136,6 +137,14 @@ impl Shop {
     pub async fn rows(&self) -> i32 {
         let count = if self.is_postgres() { "count(*)::int" } else { "count(*)" };
         self.server.run(&format!("SELECT {count} FROM {}", self.server.table)).await.unwrap()
+    }
+
+    /// The number of pages of copies that contain this text.
+    pub async fn copies_with(&self, text: &str) -> i32 {
+        let count = if self.is_postgres() { "count(*)::int" } else { "count(*)" };
+        let table = format!("{}_taken", self.server.table);
+        let query = format!("SELECT {count} FROM {table} WHERE position('{text}' IN requests) > 0");
+        self.server.run(&query).await.unwrap()
     }
 
     pub async fn has_left(&self, rows: i32) {
