@@ -159,7 +159,7 @@ func (r *barrierRow) meet(kind string) (known settled, isChanged bool) {
 	case kind == "ask" && r.begun != "done":
 		return settled{verdict: refused}, false
 	case kind == "ask" || kind == "do" || kind == "try":
-		if r.begun == "barred" {
+		if r.begun == "barred" || (r.begun == "done" && r.ended == "undone") {
 			return settled{verdict: late}, false
 		}
 		return settled{verdict(r.begun), r.begunAnswer}, false

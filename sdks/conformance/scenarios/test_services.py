@@ -48,6 +48,10 @@ def test_a_do_whose_answer_is_lost_is_undone_once(node, service, served, databas
     submit(node, name, step(name) | {"retry": {"attempts": 1}, "undo_retry": {"first_ms": 10}})
     assert node.ended(name)["state"] == "aborted"
     assert database.entries(name) == [-1, 1]
+    # A node that is restored from before the undo must not go on to commit.
+    again = service.of(name)[0].send(served)
+    assert (again.status_code, again.headers["handfast-answer"]) == (409, "refused")
+    assert database.entries(name) == [-1, 1]
 
 
 def test_a_refusal_keeps_none_of_its_work(node, served, database, name):

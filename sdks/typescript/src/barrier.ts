@@ -191,7 +191,9 @@ function meet(row: Row, kind: CallKind): { settled: Settled; changed?: Row } | u
   switch (kind) {
     case "do":
     case "try":
-      if (begun === "barred") return { settled: { result: "late" } };
+      if (begun === "barred" || (begun === "done" && ended === "undone")) {
+        return { settled: { result: "late" } };
+      }
       return begun ? recorded(begun, row.begunAnswer) : undefined;
     case "undo":
     case "cancel":

@@ -48,6 +48,10 @@ impl Row {
         Ok(match kind {
             CallKind::Do | CallKind::Try => match begun {
                 None => Meeting::Work,
+                // A node that was restored does not know of the undo, and would go on to commit.
+                Some(Begun::Done) if matches!(ended, Some(Ended::Undone)) => {
+                    Meeting::Known(Settled::Late)
+                }
                 Some(Begun::Done) => Meeting::Known(Settled::Done(recorded(&self.begun_answer))),
                 Some(Begun::Refused) => {
                     Meeting::Known(Settled::Refused(recorded(&self.begun_answer)))

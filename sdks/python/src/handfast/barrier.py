@@ -108,7 +108,8 @@ class _Row:
         if kind in ("do", "try", "ask"):
             if self.begun is None:
                 return None
-            if self.begun == "barred" and kind != "ask":
+            is_undone = self.begun == "done" and self.ended == "undone"
+            if (self.begun == "barred" or is_undone) and kind != "ask":
                 return Settled("late")
             state: State = "done" if self.begun == "done" else "refused"
             return Settled(state, self.begun_answer or b"", repeated=True)

@@ -34,7 +34,8 @@ const outputIn = ({ begun, begunAnswer }: Row): Uint8Array | null =>
   begun === "done" ? (begunAnswer ?? NOTHING) : null;
 
 /** The answer to a do whose result is in the row. */
-function recordedDo({ begun, begunAnswer }: Row): Settled {
+function recordedDo({ begun, begunAnswer, ended }: Row): Settled {
+  if (begun === "done" && ended === "undone") return { result: "late" };
   if (begun !== "done" && begun !== "refused") return { result: "late" };
   return { result: begun, answer: begunAnswer ?? NOTHING, repeated: true };
 }

@@ -101,7 +101,10 @@ final class BarrierRow {
 
   private Settled meetBeginning() {
     return switch (begun) {
-      case "done" -> new Settled(Verdict.DONE, begunAnswer);
+      case "done" ->
+          ended.equals("undone")
+              ? Settled.of(Verdict.LATE)
+              : new Settled(Verdict.DONE, begunAnswer);
       case "refused" -> new Settled(Verdict.REFUSED, begunAnswer);
       case "barred" -> Settled.of(Verdict.LATE);
       default -> null;
