@@ -219,7 +219,7 @@ it("erase takes one transaction, or the finished ones of a label", async (tab) =
   const { stage, page, sees, axe } = tab;
   const labels = { customer: "ann" };
   for (const gid of ["ann-1", "ann-2"]) {
-    await transfer(stage, gid, 5, { labels });
+    await transfer(stage, gid, 5, { labels, deadline_ms: 600_000 });
     await stage.reaches(gid, "committed");
   }
   await transfer(stage, "ann-open", 5, { labels, hold: true, deadline_ms: 600_000 });

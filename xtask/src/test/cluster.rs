@@ -59,6 +59,7 @@ const ON_FILES: &[&str] = &[
     "protocols::after_a_loss_of_the_log_the_members_tell_how_a_run_ended",
     "sagas::a_disk_that_does_not_take_it_is_no_bug",
     "sagas::erasure::no_file_has_the_text_of_an_erased_run",
+    "sagas::outbox::restores::a_gap_in_the_copies_is_reported",
     "sagas::outbox::restores::rows_of_the_lost_period_are_listed_and_held",
     "sagas::outbox::bad_rows::rows_have_the_scope_of_the_tables_token",
     "sagas::slots::a_token_without_payloads_sees_no_key",

@@ -62,7 +62,7 @@ impl ScopedApi<'_> {
         let reason = operator_commands::reason(reason)?;
         let mut done = wire::BulkDone { dry_run: dry_run == Some(true), ..Default::default() };
         let selected = match (gid, filter) {
-            (Some(gid), None) => vec![self.show_at_holder(&gid).await?.gid],
+            (Some(gid), None) => self.named_by(&gid).await?,
             (None, Some(filter)) => {
                 let options = self.bulk_options(&filter)?;
                 let page = self.list_with(filter, options).await?;
@@ -154,6 +154,22 @@ impl ScopedApi<'_> {
             Ok(false) => Ok(()),
             _ => Err(Problem::new(&codes::UNKNOWN, "it is not known whether it is erased")),
         }
+    }
+
+    /// The transaction with this gid. An order that never ran exists only as its kept rows.
+    async fn named_by(self, gid: &str) -> Result<Vec<String>, Problem> {
+        let missing = match self.show_at_holder(gid).await {
+            Ok(run) => return Ok(vec![run.gid]),
+            Err(problem) if problem.wire().code == codes::NO_SUCH_TRANSACTION.name => problem,
+            Err(problem) => return Err(problem),
+        };
+        let mut kept = Vec::new();
+        for row in self.transactions_for(gid).await? {
+            if self.scope.is_all() || self.has(&row).await? {
+                kept.push(row);
+            }
+        }
+        if kept.is_empty() { Err(missing) } else { Ok(kept) }
     }
 
     /// The family of a transaction in scope, or why it cannot be erased.

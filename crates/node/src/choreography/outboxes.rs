@@ -84,8 +84,8 @@ struct OutboxState {
     without_copies: Option<String>,
     /// Whether the log has, or keeps, every row of the copies.
     are_copies_compared: bool,
-    /// Whether the first page of copies was written after the log's loss.
-    had_no_copies: bool,
+    /// When copying began, or last went on after a gap, as far as that is known.
+    copies_since_ms: u64,
 }
 
 /// The age of a row at some moment. It grows while the table cannot be read.

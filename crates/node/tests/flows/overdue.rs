@@ -207,6 +207,7 @@ async fn after_a_loss_runs_wait_for_the_resume_and_old_actions_for_an_operator()
     flows.skip_actions("order", Some("p"), "test").await.unwrap();
     assert_eq!(code(flows.retry_actions("order", Some("p"), "test").await), "wrong_state");
     flows.retry_actions("order", None, "test").await.unwrap();
+    assert_eq!(code(flows.skip_actions("order", None, "test").await), "wrong_state");
     world.run("o", |run| run.state == FlowState::Compensated).await;
     world.run("p", has_action("done")).await;
     assert_eq!(world.transactions().await, 1);

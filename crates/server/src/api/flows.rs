@@ -206,7 +206,11 @@ fn no_such_verb() -> Problem {
     post, path = "/v1/flows/{name}:retry", tag = "flows",
     operation_id = "retry_flow_actions",
     params(("name" = String, Path, description = "The flow's name.")),
-    responses((status = 204, description = "The actions may begin."))
+    responses(
+        (status = 204, description = "The actions may begin."),
+        (status = 409, description = "No action is held.",
+            body = wire::Problem, content_type = "application/problem+json"),
+    )
 ))]
 async fn retry_all(flows: &Flows, name: &str, by: &str) -> Result<(), Problem> {
     flows.retry_actions(name, None, by).await
@@ -217,7 +221,11 @@ async fn retry_all(flows: &Flows, name: &str, by: &str) -> Result<(), Problem> {
     post, path = "/v1/flows/{name}:skip", tag = "flows",
     operation_id = "skip_flow_actions",
     params(("name" = String, Path, description = "The flow's name.")),
-    responses((status = 204, description = "The actions will not begin."))
+    responses(
+        (status = 204, description = "The actions will not begin."),
+        (status = 409, description = "No action is held.",
+            body = wire::Problem, content_type = "application/problem+json"),
+    )
 ))]
 async fn skip_all(flows: &Flows, name: &str, by: &str) -> Result<(), Problem> {
     flows.skip_actions(name, None, by).await

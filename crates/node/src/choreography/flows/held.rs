@@ -19,7 +19,7 @@ impl Flows {
     /// Lets the held action of a run begin, or all those of a flow. `by` is the operator.
     ///
     /// # Errors
-    /// There is no such flow, or the action of this run is not held.
+    /// There is no such flow, or no such action is held.
     pub async fn retry_actions(
         &self,
         name: &str,
@@ -41,7 +41,7 @@ impl Flows {
     /// Drops the held action of a run, or all those of a flow. `by` is the operator.
     ///
     /// # Errors
-    /// There is no such flow, or the action of this run is not held.
+    /// There is no such flow, or no such action is held.
     pub async fn skip_actions(
         &self,
         name: &str,
@@ -68,11 +68,16 @@ fn take_held(
     correlationid: Option<&str>,
 ) -> Result<BTreeMap<Arc<str>, Box<Action>>, Problem> {
     let mut state = flow.state.lock();
-    let Some(correlationid) = correlationid else { return Ok(std::mem::take(&mut state.held)) };
-    let Some(held) = state.held.remove_entry(&flow.stream(correlationid)) else {
-        let detail = format!("the run for {correlationid:?} has no action that is held");
-        let cure = "Only an action that may have run before a loss is held: see `flow show`.";
-        return Err(Problem::new(&codes::WRONG_STATE, detail).cure(cure));
+    let held = match correlationid {
+        Some(id) => BTreeMap::from_iter(state.held.remove_entry(&flow.stream(id))),
+        None => std::mem::take(&mut state.held),
     };
-    Ok(BTreeMap::from([held]))
+    if held.is_empty() {
+        let whose = correlationid.map_or("the flow".into(), |id| format!("the run for {id:?}"));
+        let detail = format!("{whose} has no action that is held");
+        let cure = "Only an action that may have run before a loss is held, from `loss resume` on: \
+                    see `flow show`.";
+        return Err(Problem::new(&codes::WRONG_STATE, detail).cure(cure));
+    }
+    Ok(held)
 }

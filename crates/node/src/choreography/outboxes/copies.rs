@@ -21,6 +21,8 @@ const PAGE_BYTES: usize = 256 * 1024;
 const COMPARED_AT_ONCE: usize = 512;
 /// Each attempt that fails is an error in the database's own log.
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(60);
+/// Stands for the gids of the empty page with which copying begins, or goes on after a gap.
+const BEGINNING: &str = "(beginning)";
 const CURE: &str = "create `handfast_outbox_taken` with the SQL of `handfast outbox schema`, and \
     give the node's user SELECT, INSERT, UPDATE and DELETE on it";
 
@@ -41,11 +43,13 @@ impl TableReader<'_> {
             let loss_ms = self.outbox.loss_ms();
             let is_compared = loss_ms == 0 || last.is_some_and(|(_, of_last)| of_last == loss_ms);
             if !is_compared {
-                self.outbox.state.lock().had_no_copies = last.is_none();
                 self.keep_lost_rows(table).await?;
             }
             self.copying = Copying::On { last_ms: last.map_or(0, |(taken_ms, _)| taken_ms) };
-            if last.is_none() || !is_compared {
+            if last.is_none() || self.outbox.state.lock().without_copies.is_some() {
+                self.write_page(table, BEGINNING.into(), &[]).await?;
+                self.outbox.state.lock().copies_since_ms = now_ms();
+            } else if !is_compared {
                 self.add_page(table, &[]).await?;
             }
             let mut state = self.outbox.state.lock();
@@ -66,7 +70,14 @@ impl TableReader<'_> {
             Copying::On { last_ms } => {
                 // The log knows all rows of younger copies, unless it has lost them.
                 let old_ms = to_sql(now_ms().saturating_sub(self.outbox.limits.age_ms_max));
-                let pruned = table.prune_copies(old_ms.min(last_ms)).await;
+                let pruned = async {
+                    // One page must stay, to name the last loss.
+                    if last_ms < old_ms {
+                        self.add_page(table, &[]).await?;
+                    }
+                    table.prune_copies(old_ms).await
+                };
+                let pruned = pruned.await;
                 self.go_on_without_copies(pruned)
             }
             Copying::Off { since } if since.elapsed() < TRY_AGAIN_AFTER => Ok(()),
@@ -101,12 +112,22 @@ impl TableReader<'_> {
         table: &mut OutboxTable,
         copies: &[CopiedRow<'_>],
     ) -> Result<(), OutboxFault> {
+        let gids = Vec::from_iter(copies.iter().map(|copy| &*copy.gid)).join(",");
+        self.write_page(table, gids, copies).await
+    }
+
+    async fn write_page(
+        &mut self,
+        table: &mut OutboxTable,
+        gids: String,
+        copies: &[CopiedRow<'_>],
+    ) -> Result<(), OutboxFault> {
         let Copying::On { last_ms } = &mut self.copying else { return Ok(()) };
         *last_ms = to_sql(now_ms()).max(*last_ms + 1);
         let page = CopiedPage {
             taken_ms: *last_ms,
             loss_ms: self.outbox.loss_ms(),
-            gids: Vec::from_iter(copies.iter().map(|copy| &*copy.gid)).join(","),
+            gids,
             requests: serde_json::to_vec(copies).expect("text keys only"),
         };
         table.add_copies(&page).await
@@ -120,6 +141,9 @@ impl TableReader<'_> {
             let mut copies = Vec::new();
             for page in &pages {
                 copies.extend(rows_of(page)?);
+                if page.gids == BEGINNING {
+                    self.outbox.state.lock().copies_since_ms = page.taken_ms.unsigned_abs();
+                }
                 if copies.len() >= COMPARED_AT_ONCE || page.taken_ms == last.taken_ms {
                     let copies = std::mem::take(&mut copies);
                     let kept =
@@ -161,12 +185,15 @@ impl Outbox {
     }
 
     /// Why the lost rows of this table may not all be listed.
-    fn doubt(&self, lost_for_ms: Option<u64>) -> Option<String> {
+    fn doubt(&self, from_ms: Option<u64>, until_ms: u64) -> Option<String> {
+        let lost_for_ms = from_ms.map(|from_ms| until_ms.saturating_sub(from_ms));
         let state = self.state.lock();
         let why = match &state.without_copies {
             Some(why) => why,
             None if !state.are_copies_compared => "its copies are not read yet; ask again",
-            None if state.had_no_copies => "it has no copies from the lost period",
+            None if state.copies_since_ms > from_ms.unwrap_or(0) => {
+                "it had no table for copies, or no right to it, in a part of the lost period"
+            }
             None if lost_for_ms.is_none_or(|ms| ms > self.limits.age_ms_max) => {
                 "its copies are kept only for nine tenths of `retention_ms`"
             }
@@ -199,8 +226,8 @@ impl Outboxes {
     pub(crate) async fn add_lost_rows(&self, loss: &mut wire::Loss) -> Result<(), Problem> {
         let Some(Outbox { sagas, .. }) = self.tables.first().map(|it| &**it) else { return Ok(()) };
         if let Some(until_ms) = sagas.lost_at_ms() {
-            let lost_for_ms = loss.from_ms.map(|from_ms| until_ms.saturating_sub(from_ms));
-            loss.incomplete.extend(self.tables.iter().filter_map(|it| it.doubt(lost_for_ms)));
+            let doubts = self.tables.iter().filter_map(|it| it.doubt(loss.from_ms, until_ms));
+            loss.incomplete.extend(doubts);
         }
         sagas.add_lost_rows(loss).await
     }

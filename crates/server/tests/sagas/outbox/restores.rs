@@ -81,6 +81,8 @@ async fn rows_of_the_lost_period_are_listed_and_held() {
         shop.is_drained().await;
         assert_eq!(world.get("/v1/transactions/open").await.status, 404);
         assert_eq!(holders(&service).len(), 4);
+        let erased = world.post("/v1/transactions:erase", json!({ "gid": "open", "reason": "r" }));
+        assert_eq!(erased.await.body["taken"], json!([kept("open")]));
 
         command(&world, kept("paid"), "retry", json!({})).await;
         ends(&world, "paid", "committed").await;
@@ -97,6 +99,33 @@ async fn without_the_table_of_copies_rows_are_taken_and_the_status_says_so() {
         waits_for_payment(&world, "ann").await;
         let status = world.get("/v1/overview").await.body["outboxes"][0].take();
         assert!(status["without_copies"].as_str().unwrap().contains("outbox schema"), "{status}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gap_in_the_copies_is_reported() {
+    for server in SERVERS {
+        let Some(mut shop) = Shop::new(server).await else { continue };
+        shop.run("ALTER TABLE handfast_outbox_taken RENAME TO not_yet").await;
+        let (world, _service) = shop.node(&[]).await;
+        shop.insert(&[start("before", "A1")]).await;
+        waits_for_payment(&world, "before").await;
+        let backup = tempfile::tempdir().unwrap();
+        let world = world.restart_after(|data| copy(data, backup.path())).await;
+        shop.insert(&[start("gap", "A2")]).await;
+        waits_for_payment(&world, "gap").await;
+        shop.is_drained().await;
+        shop.run("ALTER TABLE not_yet RENAME TO handfast_outbox_taken").await;
+        let world = world.restart().await;
+        shop.insert(&[start("after", "A3")]).await;
+        waits_for_payment(&world, "after").await;
+        let restore = |data: &Path| {
+            fs::remove_dir_all(data).unwrap();
+            copy(backup.path(), data);
+            fs::write(data.join("accept-loss"), "").unwrap();
+        };
+        let world = world.restart_after(restore).await;
+        looks(&world, "/v1/loss", |it| it["incomplete"].to_string().contains("in a part of")).await;
     }
 }
 

@@ -47,7 +47,8 @@ pub fn lines(t: &TransactionView) -> String {
 
 pub fn restart_hint(t: &TransactionView) -> Option<String> {
     let applies = t.state == State::Aborted && t.saga.is_some() && t.restarted_as.is_none();
-    applies.then(|| format!("  To run it again: `handfast tx restart {} --reason …`.\n", t.gid))
+    (applies && !t.erased)
+        .then(|| format!("  To run it again: `handfast tx restart {} --reason …`.\n", t.gid))
 }
 
 /// The last failure of each call. A stack that is in `elsewhere` is not repeated.
