@@ -135,6 +135,7 @@ impl Run {
         match effect {
             Effect::Reply { .. } | Effect::Close { .. } => true,
             Effect::Call { branch, verb: Verb::Deliver, .. } => announces_abort(*branch),
+            Effect::HandOver { .. } => self.stored().decision.is_some(),
             _ => false,
         }
     }
@@ -145,6 +146,7 @@ impl Run {
                 Input::Answered { run, branch, reply: Reply::Done(Proof::default()), took_ms: 0 }
             }
             Effect::Call { run, branch, .. }
+            | Effect::HandOver { run, branch }
             | Effect::Commit { run, branch, .. }
             | Effect::Abort { run, branch, .. } => {
                 Input::Acked { run, branch, ack: Ack::Finished, took_ms: 0 }

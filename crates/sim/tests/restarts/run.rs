@@ -10,6 +10,7 @@ use handfast_core::{
         AckWhen, Answer, Begin, Branch, Command, Effect, Index, Input, Known, Live, NextTry,
         Record, Saved, Transaction,
     },
+    vote::Ack,
     work::Work,
 };
 
@@ -143,6 +144,9 @@ impl Run {
                 Effect::Check { run, branch, .. } => {
                     let verdict = Verdict::Go { now_ms: 0, until_ms: None };
                     self.input(Input::Checked { run, branch, verdict });
+                }
+                Effect::HandOver { run, branch } => {
+                    self.input(Input::Acked { run, branch, ack: Ack::Finished, took_ms: 0 });
                 }
                 _ => {}
             }
