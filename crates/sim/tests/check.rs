@@ -216,7 +216,7 @@ impl Walked {
 pub fn walk(name: &str, setup: Setup) -> Walked {
     let begun = Instant::now();
     let options = Options { settles: true, states_max: 20_000_000 };
-    let mut bound = Bound::default();
+    let mut bound = Bound::of(name);
     let report = check::run(setup.clone(), options, |progress| bound.watch(progress));
     let odd: Vec<_> = report.coverage.iter().filter(|goal| !setup.may_reach(*goal)).collect();
     assert!(odd.is_empty(), "{name} came by what it cannot: {odd:?}");
@@ -231,12 +231,12 @@ pub fn walk(name: &str, setup: Setup) -> Walked {
                 "configurations",
                 &[&[name.to_owned()], &numbers[..], &["holds".into()]].concat(),
             );
-            bound.compare(name);
+            bound.compare();
             Walked(Some(report))
         }
         Verdict::NotFinished if bound.has_ended_it() => {
             long_row("configurations", name);
-            bound.compare(name);
+            bound.compare();
             Walked(None)
         }
         Verdict::NotFinished => panic!("not finished"),

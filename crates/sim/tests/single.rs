@@ -30,7 +30,7 @@ where
     let mut table = String::from("\n| configuration | states | depth |\n|---|---:|---:|\n");
     let title = format!("{machine} configurations");
     for (name, case) in cases {
-        let (begun, mut bound) = (Instant::now(), Bound::default());
+        let (begun, mut bound) = (Instant::now(), Bound::of(&format!("{machine}: {name}")));
         let Explored { progress, verdict } = run(case, |progress| bound.watch(progress));
         println!("{name}: {progress:?}, {:?}", begun.elapsed());
         let row = match verdict {
@@ -42,7 +42,7 @@ where
                 panic!("{name}: {}\n{}", found.violation, lines.collect::<String>());
             }
         };
-        bound.compare(&format!("{machine}: {name}"));
+        bound.compare();
         let _ = writeln!(table, "{row}");
     }
     page::table(&title, &table);

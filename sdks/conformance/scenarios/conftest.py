@@ -21,6 +21,21 @@ def is_in_this_round(item):
     return rounds[os.environ.get("HANDFAST_TEST_ROUND", "")]
 
 
+def with_turns_taken(items):
+    """The first language has all cases of a scenario. The others take turns, with one case each."""
+    alike = {}
+    for item in items:
+        language = item.callspec.params.get("language") if hasattr(item, "callspec") else None
+        scenario = item.nodeid.partition("[")[0]
+        alike.setdefault(scenario, {}).setdefault(language, []).append(item)
+    chosen = set()
+    for number, languages in enumerate(alike.values()):
+        for turn, (language, cases) in enumerate(languages.items(), number):
+            has_all = language in (None, next(iter(LANGUAGES)))
+            chosen.update(cases if has_all else [cases[turn % len(cases)]])
+    return [item for item in items if item in chosen]
+
+
 def pytest_collection_modifyitems(items):
     """A scenario of an optional part exists only for the languages that declare this part."""
 
@@ -31,6 +46,8 @@ def pytest_collection_modifyitems(items):
         return all(it in LANGUAGES[item.callspec.params["language"]]["covers"] for it in parts)
 
     items[:] = [item for item in items if exists(item) and is_in_this_round(item)]
+    if "HANDFAST_TEST_CHOSEN_SET" in os.environ:
+        items[:] = with_turns_taken(items)
 
 
 def pytest_sessionfinish(session, exitstatus):

@@ -56,6 +56,7 @@ const ALWAYS_REPEATED: Selection = &[("participants-tests", "mysql::")];
 
 /// The tests that take too long for every change, and run only in [`Scope::EveryRound`].
 const ONLY_BEFORE_RELEASE: Selection = &[
+    ("crates/brokers/clients/check", "tests/test_kafka_cluster.py"),
     ("crates/brokers/clients/check", "tests/test_nats_cluster.py"),
     ("crates/brokers/clients/check", "tests/test_rabbitmq_cluster.py"),
 ];
@@ -264,11 +265,12 @@ mod tests {
     }
 
     #[test]
-    fn only_repeats_and_two_clusters_are_left_to_a_release_and_each_module_keeps_one() {
+    fn only_repeats_and_brokers_clusters_are_left_to_a_release_and_each_module_keeps_one() {
         let all = names(Scope::All, None);
         let mut cut = names(Scope::EveryRound, None);
         cut.retain(|name| !all.contains(name));
         let wanted = [
+            "crates/brokers/clients/check: tests/test_kafka_cluster.py",
             "crates/brokers/clients/check: tests/test_nats_cluster.py",
             "crates/brokers/clients/check: tests/test_rabbitmq_cluster.py",
             "server-tests, on a spread cluster: sagas::b",
