@@ -26,9 +26,12 @@ fn every_dialect_gives_the_same_events() {
     for (content, flags) in [
         (plain.as_bytes(), &[][..]),
         (&utf16, &[]),
-        (&utf16[2..], &[]),
+        (&utf16[2..], &["--encoding", "utf-16le"]),
         (array.as_bytes(), &[]),
-        (b"Customers;;\r\n;;\r\nid;name;amount\r\n1;Zo\xeb;1.234,50\r\n;;\r\n2;Bob;\r\n", &[]),
+        (
+            b"Customers;;\r\n;;\r\nid;name;amount\r\n1;Zo\xeb;1.234,50\r\n;;\r\n2;Bob;\r\n",
+            &["--encoding", "windows-1252"],
+        ),
         ("\u{feff}sep=:\nid:name:amount\n1:Zoë:1'234.50\n2:Bob:NULL".as_bytes(), &[]),
         ("id\tname\tamount\r1\tZoë\t1 234,50\r2\tBob\t\\N\r".as_bytes(), &[]),
         (
@@ -60,6 +63,8 @@ fn what_is_ambiguous_or_broken_is_refused_before_anything_is_appended() {
         (b"id,sum\n1,7\nTotal,7", "totals"),
         (b"id,a,a\n1,2,3", "two columns"),
         (b"id,name\n1,\xc8\xe2\xe0\xed", "--encoding"),
+        (b"id,name\n1,Ann\n2,Zo\xeb", "line 3 is not text in UTF-8"),
+        (b"i\0d\0\n\x001\0", "line 1 is not text in UTF-8"),
         (b"1,Ann\n2,Bob", "--columns"),
         (b"id,name\n1.23457E+11,Ann", "lost digits"),
         (b"[{\"id\": 1},\n {\"id\": 2,}]", "line 2, column"),

@@ -39,7 +39,7 @@ pub struct Import {
     /// Leave out rows whose streams have other events already, instead of stopping there.
     #[arg(long, requires = "stream")]
     pub skip_existing: bool,
-    /// The encoding of the file, such as windows-1252, if it cannot be recognised.
+    /// The encoding of the file, such as windows-1252, unless it is UTF-8 or has a byte order mark.
     #[arg(long, value_name = "NAME", value_parser = encoding, conflicts_with = "table")]
     pub encoding: Option<&'static Encoding>,
     #[command(flatten)]

@@ -62,7 +62,7 @@ impl Source {
             return Lines::of(Box::new(Cursor::new(bytes).chain(reader)), file).map(Self::Lines);
         }
         let bytes = lines::rest(Cursor::new(bytes).chain(reader), file)?;
-        let (text, encoding) = encoding::decode(bytes, import.encoding).map_err(failed)?;
+        let (text, encoding) = encoding::decode(&bytes, import.encoding).map_err(failed)?;
         match format {
             Format::Lines => Lines::of(Box::new(Cursor::new(text)), file).map(Self::Lines),
             Format::Array => {

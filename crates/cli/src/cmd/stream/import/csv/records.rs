@@ -1,5 +1,6 @@
-//! Splits CSV into records and cells (RFC 4180). Unlike most readers, it refuses quotes that do not
-//! pair up: they would swallow the rows after them.
+//! Splits CSV into records and cells (RFC 4180). The crate `csv` would accept quotes that do not
+//! pair up, which swallow the rows after them. Nor does it tell an empty text, `""`, from a missing
+//! value.
 
 use std::borrow::Cow;
 
