@@ -47,11 +47,14 @@ impl Format {
     }
 }
 
-/// Whether the first thing in a text that is not JSON is a word where a key should be.
+/// Whether the first thing in a text that is not JSON is a key as YAML writes it.
 fn has_bare_key(text: &str) -> bool {
     serde_json::from_str::<IgnoredAny>(text).is_err_and(|error| {
         let rest = rest(text, Some((error.line(), error.column())));
-        error.to_string().starts_with("key must be") && rest.starts_with(char::is_alphabetic)
+        let after = rest.trim_start_matches(|c: char| c.is_alphanumeric() || "_-.".contains(c));
+        let value = after.trim_start().strip_prefix(':');
+        rest.starts_with(char::is_alphabetic)
+            && value.is_some_and(|it| it.is_empty() || it.starts_with([' ', '\t', '[', '{']))
     })
 }
 

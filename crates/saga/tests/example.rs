@@ -67,6 +67,7 @@ fn yaml_may_begin_with_a_brace_and_errors_say_as_what_it_was_read() {
     for odd in ["{ \"name\": \"s\",\n \"odd\": 1 }", "{}"] {
         assert!(why(odd, Format::Yaml).ends_with("(read as JSON)"), "{odd}");
     }
+    assert_eq!(Format::of(r#"{"url": http://a, "n": NaN}"#), Format::Json);
     for odd in ["{ \"name\": \"s\",,\n}", "{"] {
         assert!(why(odd, Format::of(odd)).ends_with("(read as JSON)"), "{odd}");
         assert!(why(odd, Format::Yaml).ends_with("(read as YAML)"), "{odd}");

@@ -91,7 +91,8 @@ impl OutboundProxy {
         !self.direct.contains(address.host().unwrap_or_default(), port(address))
     }
 
-    /// Makes a socket to the proxy a tunnel to `address`.
+    /// Makes a socket to the proxy a tunnel to `address`. The tunnel of `hyper-util` would not say
+    /// with which status a proxy refuses, and so which cure applies.
     pub(super) async fn open_tunnel(
         &self,
         socket: &mut TcpStream,

@@ -1,4 +1,6 @@
 //! The hosts that are called without the outbound proxy, written as in `NO_PROXY`.
+//!
+//! The matcher of `hyper-util` knows no ports, and takes a mistyped entry for a name.
 
 use std::{net::IpAddr, str::FromStr};
 
