@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
 use crate::choreography::{flows::Flows, outboxes::Outboxes};
 
 /// What the loss of idempotency keys means, at a node or a proxy.
-pub const LOST_KEYS: &str = "A request that ended in the lost time runs again if its client repeats \
-    it. Stop the clients that still retry, or check what their requests did.";
+pub const LOST_KEYS: &str = "A request that ended in the lost time runs again if its client \
+    repeats it. Stop the clients that still retry, or check what their requests did.";
 
 /// What the loss of each part means, and what to do.
 const MEANINGS: [(&str, &str); 12] = [

@@ -3,6 +3,7 @@
 mod bulk;
 mod joins;
 mod list;
+mod repairs;
 mod restart;
 mod waits;
 
@@ -94,10 +95,10 @@ where
         commit,
         abort,
         open,
-        retry,
-        edit,
-        resolve,
-        rerun,
+        repairs::retry,
+        repairs::edit,
+        repairs::resolve,
+        repairs::rerun,
         add,
         waits::signal,
         waits::reply,
@@ -353,13 +354,13 @@ async fn tell(
         "signal" => waits::signal(to, request).await,
         "reply" => waits::reply(to, request).await,
         "cancel" => waits::cancel(to, request).await,
-        "retry" => retry(to, request).await,
-        "edit" => edit(to, request).await,
-        "rerun" => rerun(to, request).await,
+        "retry" => repairs::retry(to, request).await,
+        "edit" => repairs::edit(to, request).await,
+        "rerun" => repairs::rerun(to, request).await,
         "reschedule" => waits::reschedule(to, request).await,
         "extend" => waits::extend(to, request).await,
         "restart" => Box::pin(restart::restart(api.sagas().within(&scope), to, request)).await,
-        _ => resolve(to, request).await,
+        _ => repairs::resolve(to, request).await,
     }
 }
 
@@ -441,60 +442,6 @@ fn aborted(known: wire::TransactionView) -> Response {
         Outcome::Unknown => outcome_response(known),
         Outcome::Aborted | Outcome::Committed => as_known(known),
     }
-}
-
-/// Tries the waiting branches again now.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    post, path = "/v1/transactions/{gid}:retry", tag = "transactions",
-    params(("gid" = String, Path, description = "The transaction's gid."), How),
-    request_body = Option<wire::RetryNow>,
-    responses((status = 200, description = "The retry has begun.", body = wire::TransactionView))
-))]
-async fn retry(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
-    let (wanted, fresh_key) = (body::json_or_empty(body).await?, to.fresh_key);
-    to.give(OperatorCommand::Retry { wanted, fresh_key }, as_known).await
-}
-
-/// Gives a branch other calls, and tries it again.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    post, path = "/v1/transactions/{gid}:edit", tag = "transactions",
-    params(("gid" = String, Path, description = "The transaction's gid."), How),
-    request_body = wire::Edit,
-    responses((status = 200, description = "The attempt has begun.", body = wire::TransactionView))
-))]
-async fn edit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
-    let edit: wire::Edit = body::exact_json(body).await?;
-    refuse_hidden_values(&edit.branch)?;
-    to.give(OperatorCommand::Edit(edit.into()), as_known).await
-}
-
-/// Declares how a branch ended, as an operator saw it at the participant.
-///
-/// `committed`: a step is done, or a delivery has arrived. `aborted`: a step is not done or is
-/// undone, or a delivery will not be made. If a later branch uses the output of a step that is
-/// declared done, the request needs `output`.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    post, path = "/v1/transactions/{gid}:resolve", tag = "transactions",
-    params(("gid" = String, Path, description = "The transaction's gid."), How),
-    request_body = wire::ResolveRequest,
-    responses((status = 200, description = "The result is recorded.", body = wire::TransactionView))
-))]
-async fn resolve(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
-    let (wanted, anyway) = (body::json(body).await?, to.anyway);
-    to.give(OperatorCommand::ResolveWith { wanted, anyway }, as_known).await
-}
-
-/// Repeats the work of committed branches that their databases have lost.
-///
-/// Nothing is done twice: if the work of a branch is there after all, its mark shows it.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    post, path = "/v1/transactions/{gid}:rerun", tag = "transactions",
-    params(("gid" = String, Path, description = "The transaction's gid."), How),
-    request_body = wire::Rerun,
-    responses((status = 200, description = "The work has begun.", body = wire::TransactionView))
-))]
-async fn rerun(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
-    to.give(OperatorCommand::Rerun(body::json(body).await?), as_known).await
 }
 
 fn as_known(transaction: wire::TransactionView) -> Response {

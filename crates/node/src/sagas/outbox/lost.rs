@@ -134,8 +134,8 @@ impl Definitions {
             }
             _ if self.transactions.coordinator().api().was_resumed(gid).await? => return Ok(()),
             Ok(Request::Signal(_) | Request::Cancel(_)) => {
-                "the node took this row in the lost period of its log: retry it before its run goes \
-                 on, or drop it if the run has ended"
+                "the node took this row in the lost period of its log: retry it before its run \
+                 goes on, or drop it if the run has ended"
             }
             _ => {
                 "the node took this row in the lost period of its log, so it may have run: drop it \
