@@ -1,4 +1,4 @@
-//! Exit codes, the same for every command. docs/cli.md lists them.
+//! Exit codes, the same for every command. docs/reference/cli.md lists them.
 
 use std::process::ExitCode;
 

@@ -23,7 +23,7 @@
 //! With axum, the router needs a `signature::SignatureLayer`, or else the barrier refuses to work.
 //!
 //! `handfast barrier schema` prints the statements that create the table. It must be in the
-//! database that the work changes. See `docs/barrier.md` for more.
+//! database that the work changes. See `docs/reference/barrier.md` for more.
 //!
 //! ```no_run
 //! # #[cfg(feature = "barrier-sqlx-postgres")]

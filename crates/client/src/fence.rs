@@ -9,7 +9,7 @@
 //! | the first one, the same again, or newer | goes on; others with this lock wait for its end |
 //! | older than one that was here before | gets [`FencedOff`]: roll it back |
 //!
-//! `handfast lock guard` prints what to install. See `docs/fences.md` for more.
+//! `handfast lock guard` prints what to install. See `docs/reference/fences.md` for more.
 //!
 //! ```no_run
 //! # #[cfg(feature = "barrier-sqlx-postgres")]

@@ -254,7 +254,7 @@ pub enum LogError {
          {found_epoch}, but position {synced} and start {synced_epoch} were synced. Decisions may \
          be missing, so nothing was started or changed. Copy the directory away, then restore \
          the missing files. Only if they are gone for good: do as \"A lost log\" in \
-         docs/operating.md says", .dir.display()
+         docs/how-to/recover.md says", .dir.display()
     )]
     Lost {
         /// The data directory.
@@ -282,7 +282,7 @@ pub enum LogError {
     /// A file does not hold what was written to it.
     #[error(
         "{} is damaged: {what}. Copy the data directory away, and look for faults of the disk. \
-         Then do as \"The node does not start\" in docs/runbook.md says for this path",
+         Then do as \"The node does not start\" in docs/how-to/runbook.md says for this path",
         .file.display()
     )]
     Damaged {
@@ -386,7 +386,7 @@ fn rescued(saved: Option<&Path>) -> String {
             saved.display()
         ),
         None => ", and could not be saved. Restore the data directory; see \"A lost log\" in \
-                 docs/operating.md"
+                 docs/how-to/recover.md"
             .into(),
     }
 }

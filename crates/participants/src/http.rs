@@ -1,7 +1,8 @@
 //! Services that speak Handfast's participant protocol over HTTP, such as its own shards.
 //!
-//! `docs/participant-protocol.md` says what a service must promise. A call that may have arrived
-//! and has no answer is *unknown*: the vote is lost, the acknowledgement is to be asked for again.
+//! `docs/internals/participant-protocol.md` says what a service must promise. A call that may have
+//! arrived and has no answer is *unknown*: the vote is lost, the acknowledgement is to be asked for
+//! again.
 
 mod call;
 pub(crate) mod claim;

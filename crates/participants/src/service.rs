@@ -1,6 +1,6 @@
 //! Services that are called: steps, reservations and deliveries.
 //!
-//! `docs/services.md` says what a service must do. What its answers mean is one table, in
+//! `docs/reference/services.md` says what a service must do. What its answers mean is one table, in
 //! `service/answer.rs`; an answer that is missing is *unknown*, and never guessed.
 
 mod answer;

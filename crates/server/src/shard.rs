@@ -1,8 +1,8 @@
 //! The shard server: a transactional key-value participant in a process of its own.
 //!
 //! It runs core's [`Shard`] over its own log, and speaks the participant protocol
-//! (`docs/participant-protocol.md`). It may be killed at any moment: everything that it has
-//! answered is durable. After a restart it still has its branches in doubt, and asks their
+//! (`docs/internals/participant-protocol.md`). It may be killed at any moment: everything that
+//! it has answered is durable. After a restart it still has its branches in doubt, and asks their
 //! coordinator.
 
 mod ages;

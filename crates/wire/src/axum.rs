@@ -45,7 +45,8 @@ impl<S: Sync> OptionalFromRequestParts<S> for Fence {
 /// 400.
 impl IntoResponse for BadFence {
     fn into_response(self) -> Response {
-        let cure = "Send the lock and its fencing token; docs/fences.md describes the header.";
+        let cure =
+            "Send the lock and its fencing token; docs/reference/fences.md describes the header.";
         problem(400, "bad_fence", "The request has no valid fence.", &self.0.to_string(), cure)
     }
 }
@@ -53,7 +54,7 @@ impl IntoResponse for BadFence {
 /// 400: the request is not a call of Handfast. Nothing has happened.
 impl IntoResponse for BadCall {
     fn into_response(self) -> Response {
-        let cure = "Let Handfast make the call; docs/barrier.md lists its headers.";
+        let cure = "Let Handfast make the call; docs/reference/barrier.md lists its headers.";
         problem(400, "bad_call", "The headers are no call.", &self.to_string(), cure)
     }
 }

@@ -2174,7 +2174,7 @@ export type MessageFormat = "structured" | "binary" | "plain";
 
 /** Messages from peers. */
 export type Messages = {
-  /** At most 64, in the format of docs/participant-protocol.md. */
+  /** At most 64, in the format of docs/internals/participant-protocol.md. */
   messages: Array<Record<string, unknown>>;
 };
 

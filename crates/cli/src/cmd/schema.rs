@@ -77,7 +77,10 @@ async fn each(
 }
 
 fn read(path: &Path) -> Result<Declared, Failure> {
-    let form = r#"write {"type": "OrderPaid", "versions": [{"schema": {…}}]}; see docs/schemas.md"#;
+    let form = concat!(
+        r#"write {"type": "OrderPaid", "versions": [{"schema": {…}}]}; "#,
+        "see docs/reference/schemas.md"
+    );
     let wrong = |why| Failure::new(Exit::Usage, format!("{}: {why}", path.display())).cure(form);
     file::described(path)?.map_err(wrong)
 }

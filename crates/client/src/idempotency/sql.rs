@@ -2,7 +2,8 @@
 //! transaction as its work. So the work is done exactly once, whoever crashes when.
 //!
 //! A key is a branch of the [barrier](crate::barrier) that is done once, and is kept in the same
-//! table. `handfast barrier schema` prints the statements that create it. See `docs/barrier.md`.
+//! table. `handfast barrier schema` prints the statements that create it. See
+//! `docs/reference/barrier.md`.
 //!
 //! A pool of sqlx is a [`Store`](super::Store), and handlers work in the transaction [`Tx`]. For
 //! the other drivers of the barrier there is [`run`].

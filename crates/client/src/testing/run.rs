@@ -83,7 +83,7 @@ impl fmt::Display for Reply {
     }
 }
 
-/// The meaning of 404 and 410, see "Nothing to undo" in docs/services.md.
+/// The meaning of 404 and 410, see "Nothing to undo" in docs/reference/services.md.
 #[derive(Clone, Copy, PartialEq)]
 enum Absent {
     /// None, because the branch does not set `absent_is_undone`.

@@ -46,7 +46,7 @@ async fn a_good_service_stands_all_of_it() {
     }
 }
 
-/// What docs/services.md promises of a branch's id and of a call's key is enough to go by.
+/// What docs/reference/services.md promises of a branch's id and a call's key is enough to go by.
 #[tokio::test]
 async fn a_service_may_go_by_the_branch_or_the_key_alone() {
     for keyed in [Keyed::Branch, Keyed::Call] {

@@ -32,7 +32,7 @@ pub enum StartError {
     )]
     Events(LogError),
     /// The log of the consumer groups could not be opened. All else is not concerned.
-    #[error("{0}. This log is that of consumer groups: see docs/consumer-groups.md")]
+    #[error("{0}. This log is that of consumer groups: see docs/reference/consumer-groups.md")]
     Groups(LogError),
     /// The sagas could not be read.
     #[error("the sagas were not read: {0}")]

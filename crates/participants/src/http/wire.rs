@@ -1,4 +1,4 @@
-//! What Handfast's participant protocol says, as JSON. `docs/participant-protocol.md` explains it.
+//! The JSON of the participant protocol, which `docs/internals/participant-protocol.md` explains.
 
 use handfast_core::{
     protocol::{Message, Protocol},

@@ -44,7 +44,7 @@ pub(super) struct Question {
     pub(super) uses_refusal: bool,
 }
 
-/// The table of `docs/services.md`.
+/// The table of `docs/reference/services.md`.
 pub(super) fn reply(question: Question, answer: &Answer) -> Reply {
     use StatusCode as S;
     let Question { verb, absent, .. } = question;

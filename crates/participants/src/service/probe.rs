@@ -71,7 +71,7 @@ impl Service {
             let message =
                 "calls are not signed: the service cannot verify that they come from this node";
             let cure = "set a signing secret, and let the service check the signature \
-                        (docs/services.md)";
+                        (docs/reference/services.md)";
             found.push(Finding::new(Level::Warning, "signing_off", message, cure));
         }
         found

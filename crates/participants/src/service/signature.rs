@@ -1,7 +1,7 @@
 //! Signatures, by which a service knows that a call comes from us, now and unchanged.
 //!
-//! `handfast_client::signature` checks them, and `docs/services.md` says what is signed. Both
-//! sides are held to the same vector by their tests.
+//! `handfast_client::signature` checks them, and `docs/reference/services.md` says what is signed.
+//! Both sides are held to the same vector by their tests.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

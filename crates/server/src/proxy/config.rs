@@ -1,4 +1,4 @@
-//! The configuration file of a proxy. docs/proxy.md explains it.
+//! The configuration file of a proxy. docs/reference/proxy.md explains it.
 
 use std::path::Path;
 

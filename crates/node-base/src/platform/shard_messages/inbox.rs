@@ -22,7 +22,7 @@ use crate::problem::{Problem, codes};
 #[derive(Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Messages))]
 pub struct Incoming {
-    /// At most 64, in the format of docs/participant-protocol.md.
+    /// At most 64, in the format of docs/internals/participant-protocol.md.
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<Object>))]
     messages: Vec<Box<RawValue>>,
 }

@@ -116,6 +116,6 @@ pub(super) fn check_not_in_saga(branch: &wire::Branch) -> Result<(), Problem> {
     }
     let detail = "a saga has no `fence`: each run would come with the same fencing token";
     let cure = "Let the saga's statements and headers use the token from the `input`; \
-                docs/fences.md shows how.";
+                docs/reference/fences.md shows how.";
     Err(Problem::new(&codes::WRONG_WORK, detail).cure(cure))
 }
