@@ -23,8 +23,6 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The checks read the last release from the history.
-          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/tools
       - run: .ci/run

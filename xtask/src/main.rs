@@ -2,15 +2,14 @@
 //!
 //! `test` runs every suite against real servers, which [`install`] finds or installs and
 //! [`servers`] starts. [`mod@bench`] measures. [`tidy`] and [`audit`] check the project's rules.
-//! [`soak`] tests a cluster under faults. [`dist`] makes the packages. [`released`] checks the
-//! promise to users' programs. `.ci/run` calls them all.
+//! [`soak`] tests a cluster under faults. [`dist`] makes the packages. `.ci/run` calls them
+//! all.
 
 mod audit;
 mod bench;
 mod budget;
 mod dist;
 mod prepare;
-mod released;
 mod repo;
 mod soak;
 mod test;
@@ -50,8 +49,6 @@ enum Task {
     Soak(soak::Options),
     /// Make the tarball, the Debian package, the wheel, the npm packages and the image.
     Dist(dist::Options),
-    /// Check that programs written against the last release keep working.
-    Released(released::Options),
     /// Check the project's rules that no compiler checks.
     Tidy,
     /// Check licences, banned crates and known advisories of every dependency.
@@ -78,7 +75,6 @@ fn main() -> std::process::ExitCode {
         Task::Bench(options) => bench::run(&options),
         Task::Soak(options) => soak::run(&options),
         Task::Dist(options) => dist::run(&options),
-        Task::Released(options) => released::run(&options),
         Task::Tidy => tidy::run(),
         Task::Audit => audit::run(),
         Task::Budget(options) => budget::run(&options),

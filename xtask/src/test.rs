@@ -6,14 +6,14 @@
 
 mod cluster;
 mod identifiers;
-pub mod job;
+mod job;
 mod needs;
-pub mod plan;
-pub mod queue;
+mod plan;
+mod queue;
 mod scratch;
-pub mod scripts;
+mod scripts;
 pub mod suites;
-pub mod summary;
+mod summary;
 mod tally;
 mod times;
 
@@ -106,7 +106,7 @@ impl Options {
 }
 
 /// How many jobs run at once, unless the user has chosen a number.
-pub fn workers(chosen: Option<NonZeroUsize>) -> usize {
+fn workers(chosen: Option<NonZeroUsize>) -> usize {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     chosen.map_or((cores * WORKERS_PER_CORE).min(WORKERS_MAX), usize::from)
 }
@@ -226,7 +226,7 @@ fn rerun_failed_jobs(
 }
 
 /// The environment variables of every job. Also moves this process's temporary files into memory.
-pub fn variables() -> Result<Vec<(&'static str, String)>> {
+fn variables() -> Result<Vec<(&'static str, String)>> {
     let mut variables = scratch::use_memory();
     variables.extend(caches()?);
     variables.extend(all_tests_are_required().then(|| ("HANDFAST_TEST_REQUIRED", "1".into())));

@@ -104,7 +104,7 @@ pub struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    pub fn admits(self, name: &str) -> bool {
+    fn admits(self, name: &str) -> bool {
         let has_one = |parts: &[String]| parts.iter().any(|part| name.contains(part));
         (self.any_of.is_empty() || has_one(self.any_of)) && !has_one(self.none_of)
     }

@@ -1,6 +1,6 @@
 //! The suites in other languages than Rust. Each is a script that installs its libraries.
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{process::Command, time::Duration};
 
 use super::job::Job;
 use crate::{
@@ -91,18 +91,12 @@ impl Script {
     }
 
     /// Installs and builds what its tests need.
-    pub fn install(&self, interrupt: &Interrupt) -> Result<()> {
+    fn install(&self, interrupt: &Interrupt) -> Result<()> {
         let mut command = self.command("install");
         if !follow(&mut command, interrupt, INSTALL_WITHIN, |_, it| eprintln!("{it}"))?.success() {
             return Err(format!("`{} install` failed", self.path).into());
         }
         Ok(())
-    }
-
-    /// The same script in another copy of the repository, whose root is an absolute path.
-    pub fn below(&self, root: &Path) -> &'static Self {
-        let path = root.join(self.path).display().to_string().leak();
-        Box::leak(Box::new(Self { path, ..*self }))
     }
 }
 
