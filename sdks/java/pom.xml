@@ -30,6 +30,7 @@
     <druid.version>1.2.28</druid.version>
     <dynamic-datasource.version>4.6.0</dynamic-datasource.version>
     <feign.version>13.20</feign.version>
+    <!-- The oldest supported Hibernate, that of Spring Boot 3.5. The starter tests the latest. -->
     <hibernate6.version>6.6.59.Final</hibernate6.version>
     <hikari.version>7.1.0</hikari.version>
     <jackson2.version>2.23.1</jackson2.version>

@@ -12,7 +12,7 @@
   <description>Measures transfers through Spring with Handfast and with Narayana.</description>
 
   <properties>
-    <spring-boot.version>3.5.16</spring-boot.version>
+    <spring-boot.version>4.2.1</spring-boot.version>
     <maven.install.skip>true</maven.install.skip>
   </properties>
 
@@ -46,12 +46,12 @@
     <dependency>
       <groupId>dev.snowdrop</groupId>
       <artifactId>narayana-spring-boot-starter</artifactId>
-      <version>3.5.0</version>
+      <version>4.0.0</version>
     </dependency>
     <dependency>
       <groupId>io.agroal</groupId>
       <artifactId>agroal-spring-boot-starter</artifactId>
-      <version>2.8</version>
+      <version>3.0</version>
     </dependency>
     <dependency>
       <groupId>org.postgresql</groupId>

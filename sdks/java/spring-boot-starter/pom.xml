@@ -12,6 +12,7 @@
   <description>Spring's @Transactional over several databases and services.</description>
 
   <properties>
+    <!-- Libraries without a version get that of Spring Boot, as they do in an application. -->
     <spring-boot.version>4.2.1</spring-boot.version>
   </properties>
 
@@ -61,6 +62,7 @@
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-actuator</artifactId>
+      <!-- For the health indicator of Spring Boot 3, whose interface version 4 has moved. -->
       <version>3.5.16</version>
       <optional>true</optional>
       <exclusions>

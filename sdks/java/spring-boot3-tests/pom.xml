@@ -12,6 +12,7 @@
   <description>Runs the starter, which is built with Spring Boot 4, in Spring Boot 3.</description>
 
   <properties>
+    <!-- The oldest supported Spring Boot. -->
     <spring-boot.version>3.5.16</spring-boot.version>
     <maven.install.skip>true</maven.install.skip>
     <jar.skipIfEmpty>true</jar.skipIfEmpty>
