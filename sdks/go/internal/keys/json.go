@@ -3,22 +3,19 @@ package keys
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"fmt"
+	"io"
 	"math/big"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 )
 
 const depthMax = 128
 
-// It matches each escape, and its group matches half of a surrogate pair that stands alone.
-var stringEscape = regexp.MustCompile(`(?i)\\ud[89ab]..\\ud[c-f]..|(\\ud[89a-f])|\\.`)
-
-// jsonValue is JSON in a form that is the same for all spellings of the value.
+// jsonValue is JSON in a form that is the same for all spellings of the value. The canonical form
+// of jsontext would round numbers to doubles, so that different amounts could share a digest.
 type jsonValue struct {
 	// It is '{', '[', 't' for a string, or 'p' for a number, a boolean or null.
 	kind byte
@@ -31,55 +28,51 @@ type jsonValue struct {
 // parseJSON returns nil for a body that must be compared as bytes.
 func parseJSON(body []byte) *jsonValue {
 	body = bytes.TrimPrefix(body, []byte("\uFEFF"))
-	// encoding/json would read different bad characters as the same one.
-	if !utf8.Valid(body) || !json.Valid(body) || hasLoneSurrogate(body) {
+	// The decoder refuses invalid UTF-8 and lone surrogates, which would all read as U+FFFD.
+	decoder := jsontext.NewDecoder(bytes.NewBuffer(body), jsontext.AllowDuplicateNames(true))
+	value, ok := readValue(decoder)
+	if _, err := decoder.ReadToken(); !ok || err != io.EOF {
 		return nil
 	}
-	decoder := json.NewDecoder(bytes.NewReader(body))
-	decoder.UseNumber()
-	if value, ok := readValue(decoder, depthMax); ok {
-		return &value
-	}
-	return nil
+	return &value
 }
 
-func hasLoneSurrogate(body []byte) bool {
-	if !bytes.Contains(body, []byte(`\ud`)) && !bytes.Contains(body, []byte(`\uD`)) {
-		return false
-	}
-	return slices.ContainsFunc(stringEscape.FindAllSubmatchIndex(body, -1), func(match []int) bool {
-		return match[2] >= 0
-	})
-}
-
-func readValue(decoder *json.Decoder, depth int) (value jsonValue, ok bool) {
-	token, err := decoder.Token()
-	if err != nil || depth == 0 {
+func readValue(decoder *jsontext.Decoder) (value jsonValue, ok bool) {
+	if decoder.StackDepth() == depthMax {
 		return value, false
 	}
-	switch typed := token.(type) {
-	case json.Delim:
-		return readMembers(decoder, byte(typed), depth)
-	case string:
-		return jsonValue{kind: 't', text: typed}, true
-	case json.Number:
-		text, ok := exactNumber(string(typed))
-		return jsonValue{kind: 'p', text: text}, ok
-	case bool:
-		return jsonValue{kind: 'p', text: strconv.FormatBool(typed)}, true
+	token, err := decoder.ReadToken()
+	if err != nil {
+		return value, false
 	}
-	return jsonValue{kind: 'p', text: "null"}, true
+	switch kind := token.Kind(); kind {
+	case jsontext.KindBeginObject, jsontext.KindBeginArray:
+		return readMembers(decoder, kind)
+	case jsontext.KindString:
+		return jsonValue{kind: 't', text: token.String()}, true
+	case jsontext.KindNumber:
+		text, ok := exactNumber(token.String())
+		return jsonValue{kind: 'p', text: text}, ok
+	}
+	return jsonValue{kind: 'p', text: token.String()}, true
 }
 
-func readMembers(decoder *json.Decoder, kind byte, depth int) (jsonValue, bool) {
-	value := jsonValue{kind: kind}
-	for decoder.More() {
+func readMembers(decoder *jsontext.Decoder, kind jsontext.Kind) (jsonValue, bool) {
+	value := jsonValue{kind: byte(kind)}
+	end := jsontext.KindEndArray
+	if kind == jsontext.KindBeginObject {
+		end = jsontext.KindEndObject
+	}
+	for decoder.PeekKind() != end {
 		var name string
-		if kind == '{' {
-			token, _ := decoder.Token()
-			name, _ = token.(string)
+		if kind == jsontext.KindBeginObject {
+			token, err := decoder.ReadToken()
+			if err != nil {
+				return value, false
+			}
+			name = token.String()
 		}
-		member, ok := readValue(decoder, depth-1)
+		member, ok := readValue(decoder)
 		if !ok {
 			return value, false
 		}
@@ -89,7 +82,7 @@ func readMembers(decoder *json.Decoder, kind byte, depth int) (jsonValue, bool) 
 	slices.SortStableFunc(value.members, func(a, b jsonValue) int {
 		return strings.Compare(a.name, b.name)
 	})
-	_, err := decoder.Token()
+	_, err := decoder.ReadToken()
 	return value, err == nil
 }
 
