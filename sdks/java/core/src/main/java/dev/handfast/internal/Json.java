@@ -16,6 +16,10 @@ import java.util.regex.Pattern;
 /**
  * JSON as a tree of Map, List, String, Boolean, numbers and null. The protocol does not go through
  * the application's codec, which may be missing, or configured to rename and round.
+ *
+ * <p>A shaded Jackson would need a module of its own, since relocation would also rewrite the codec
+ * for the application's Jackson. It would still need our escapes, because repeated requests are
+ * compared as text, and our tree, because fingerprints keep repeated names.
  */
 public final class Json {
   /** The deepest nesting that is read or written. */

@@ -22,6 +22,9 @@ import java.util.stream.Stream;
  * only the types that the schema leaves open, so its settings cannot contradict a stored
  * definition.
  *
+ * <p>Jackson's record mapper would obey annotations and coerce values, so that an input could
+ * differ from its stored schema. It also could not pass the open types to another codec.
+ *
  * @param isReadByNode whether a condition or a template may read the part at a path
  * @param keepsLosses whether the codec's JSON is sent as it is, as earlier SDKs did
  */

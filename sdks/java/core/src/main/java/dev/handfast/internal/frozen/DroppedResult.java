@@ -1,7 +1,7 @@
 package dev.handfast.internal.frozen;
 
 import dev.handfast.internal.barrier.Outputs;
-import dev.handfast.internal.frozen.ClassFile.MethodReference;
+import dev.handfast.internal.frozen.LambdaCode.MethodReference;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.Serializable;
@@ -57,10 +57,10 @@ public final class DroppedResult {
     var own = new MethodReference(lambda.getImplClass(), name, lambda.getImplMethodSignature());
     if (name.startsWith("lambda$")) {
       try (InputStream bytes = loader.getResourceAsStream(own.owner() + ".class")) {
-        if (bytes != null) {
-          var file = new ClassFile(bytes.readAllBytes());
-          return ResultType.of(
-              file.droppedCall(name).orElse(own), loader, type -> file.lambdaIn(name, type));
+        LambdaCode code =
+            bytes == null ? null : LambdaCode.of(bytes.readAllBytes(), name).orElse(null);
+        if (code != null) {
+          return ResultType.of(code.droppedCall().orElse(own), loader, code::innerLambda);
         }
       }
     }

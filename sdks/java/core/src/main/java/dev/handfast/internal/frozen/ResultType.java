@@ -1,7 +1,7 @@
 package dev.handfast.internal.frozen;
 
 import dev.handfast.internal.barrier.Outputs;
-import dev.handfast.internal.frozen.ClassFile.MethodReference;
+import dev.handfast.internal.frozen.LambdaCode.MethodReference;
 import java.lang.invoke.MethodType;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
