@@ -58,7 +58,7 @@ func (e encoder) fields(value reflect.Value) (object, error) {
 		if value.Field(at).IsZero() {
 			continue
 		}
-		// An older node refuses the field even if it is empty.
+		// Empty labels and no labels must give the same request.
 		if labels, ok := reflect.TypeAssert[*Labels](value.Field(at)); ok && labels.isEmpty() {
 			continue
 		}

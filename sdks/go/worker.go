@@ -89,8 +89,6 @@ type Worker struct {
 	calls      heldCalls
 	isStarted  atomic.Bool
 	isNodeAway atomic.Bool
-	// The fields of results that the node's last response has allowed. It is nil before that.
-	allowedFields atomic.Pointer[newerFields]
 	// When the last renewal that got a response was sent.
 	renewedAt atomic.Pointer[time.Time]
 	leaseMs   atomic.Int64
@@ -299,11 +297,6 @@ func (w *Worker) prepare(ctx context.Context, reachWithin time.Duration) error {
 	poll := wire.WorkerPoll{TakeByStep: w.calls.nextPoll(0).TakeByStep}
 	sent := time.Now()
 	response := w.poll(ctx, poll, reachWithin)
-	if response.Status == 422 && len(poll.TakeByStep) > 0 &&
-		w.poll(ctx, wire.WorkerPoll{}, reachWithin).IsSuccess() {
-		return mistake("the node refuses the limits of steps: upgrade the node, or remove "+
-			"`Concurrency` from the branches: %w", failureOf(response))
-	}
 	if !response.IsSuccess() {
 		return fmt.Errorf("a worker cannot start at the resource `%s`: %w",
 			w.sagas.all[0].resource(), failureOf(response))

@@ -1,7 +1,6 @@
 package handfast
 
 import (
-	"cmp"
 	"context"
 	"math/rand/v2"
 	"net/url"
@@ -43,9 +42,6 @@ func (w *Worker) ordersIn(response transport.Response) *wire.WorkerOrders {
 	if response.IsSuccess() && wire.Decode(response.Body, &orders) == nil && orders.Lease > 0 {
 		// A function that ends now must not see the renewal without the loss of its lease.
 		w.noteLosses(&orders)
-		w.allowedFields.Store(&newerFields{
-			orders.TakesFunctionNames, orders.TakesRetryAfter, orders.TakesGivenBack,
-		})
 		return &orders
 	}
 	if problem := response.Problem; problem != nil && isLasting(problemOf(problem)) {
@@ -185,50 +181,10 @@ func (w *Worker) reportResults(tookLast <-chan struct{}) {
 	}
 }
 
-func isReportRefused(response transport.Response) bool {
-	return slices.Contains([]int{400, 413, 422}, response.Status)
-}
-
-func (w *Worker) sendResults(results []wire.WorkerResult) transport.Response {
-	poll := wire.WorkerPoll{Stopping: w.taking.Err() != nil}
-	poll.Results = resultsForNode(results, *cmp.Or(w.allowedFields.Load(), &newerFields{}))
-	response := w.poll(w.requests, poll, transport.OneAttempt)
-	if !isReportRefused(response) || !slices.ContainsFunc(poll.Results, hasNewerField) {
-		return response
-	}
-	// An older node may have taken over since the last response.
-	poll.Results = resultsForNode(results, newerFields{})
-	return w.poll(w.requests, poll, transport.OneAttempt)
-}
-
-// hasNewerField reports whether an older node would refuse the result.
-func hasNewerField(result wire.WorkerResult) bool {
-	return result.Function != "" || result.RetryAfter != 0 || result.GivenBack
-}
-
-// newerFields says which fields of a result a node takes, of those that an older node refuses.
-type newerFields struct{ function, retryAfter, givenBack bool }
-
-// resultsForNode returns a copy without the fields that the node does not take.
-func resultsForNode(results []wire.WorkerResult, takes newerFields) []wire.WorkerResult {
-	results = slices.Clone(results)
-	for at := range results {
-		if !takes.function {
-			results[at].Function = ""
-		}
-		if !takes.retryAfter {
-			results[at].RetryAfter = 0
-		}
-		if !takes.givenBack {
-			results[at].GivenBack = false
-		}
-	}
-	return results
-}
-
 func (w *Worker) report(results []wire.WorkerResult) {
-	response := w.sendResults(results)
-	if isReportRefused(response) {
+	poll := wire.WorkerPoll{Stopping: w.taking.Err() != nil, Results: results}
+	response := w.poll(w.requests, poll, transport.OneAttempt)
+	if slices.Contains([]int{400, 413, 422}, response.Status) {
 		w.reportRefused(results, response.Why)
 		return
 	}

@@ -1,18 +1,13 @@
 package tests
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"database/sql"
 	"encoding/json"
 	"fmt"
-	"io"
 	"math"
 	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -176,29 +171,4 @@ func TestAHandlerThatRetriesLaterNamesTheTime(t *testing.T) {
 		check(t, answer == "425 in-progress", answer)
 		check(t, header.Get("Retry-After") == seconds, header)
 	}
-}
-
-func TestRetryingLaterIsAnOrdinaryFailureForAnOlderNode(t *testing.T) {
-	proxy := httputil.NewSingleHostReverseProxy(must(url.Parse(node.URL)))
-	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) {
-		w.WriteHeader(http.StatusBadGateway)
-	}
-	proxy.ModifyResponse = func(response *http.Response) error {
-		defer response.Body.Close()
-		body, err := io.ReadAll(response.Body)
-		// The length stays the same.
-		body = bytes.ReplaceAll(body, []byte("takes_retry_after"), []byte("takes_other_field"))
-		response.Body = io.NopCloser(bytes.NewReader(body))
-		return err
-	}
-	older := httptest.NewServer(proxy)
-	defer older.Close()
-
-	saga, name := workerSaga()
-	addBusyStep(saga)
-	worker := must(handfast.New(handfast.Config{URL: older.URL})).Worker(quietWorker, saga)
-	must(0, worker.Start(t.Context()))
-	_, err := saga.Run(t.Context(), hf, name, order{})
-	check(t, pausesFor(err, "no quota: retry after 0s"), err)
-	must(0, worker.Stop(t.Context()))
 }

@@ -19,7 +19,6 @@ from handfast import (
     Unknown,
     Unreachable,
 )
-from handfast._workers.polls import Polls
 from handfast.flask import Steps
 
 ANN = "ann+1&a=%20 {{ü}}@example.test"
@@ -116,22 +115,6 @@ def test_a_missing_next_try_is_unknown(recorder):
     recorder.answer = lambda request: problem(404, "not_found") if "try2" in request.path else first
     with Handfast(recorder.url) as hf, pytest.raises(Unknown, match="tried again as `a:try2`"):
         hf.wait("a")
-
-
-def test_an_older_node_gets_the_failure_without_the_name(recorder):
-    def is_named(request):
-        return "function" in request.body["results"][0]
-
-    orders = {"lease_ms": 1000}
-    with Handfast(recorder.url) as hf:
-        polls = Polls(hf._link, [Saga("a", version=1)], 1)
-        recorder.answer = lambda _: (200, {**orders, "takes_function_names": True})
-        for _ in range(3):
-            assert polls.report([{"outcome": "failed", "function": "refund"}], is_stopping=False)
-            recorder.answer = lambda one: (
-                problem(422, "bad_json") if is_named(one) else (200, orders)
-            )
-    assert [*map(is_named, recorder.requests)] == [False, True, False, False]
 
 
 def test_a_route_names_the_function_unless_it_is_anonymous(tmp_path):

@@ -12,7 +12,6 @@ from beds import Sqlite, credit, install
 
 from handfast import Handfast, RetryLater, Saga
 from handfast._io import block
-from handfast._workers.polls import Polls
 from handfast.flask import Steps
 from handfast.testing import Node, SagaTest
 
@@ -192,17 +191,3 @@ def test_a_plain_handler_responds_that_it_is_in_progress(db):
     marks = response.headers["handfast-answer"], response.headers["retry-after"]
     assert (response.status_code, marks) == (425, ("in-progress", "1.5"))
     assert "secret" not in response.text
-
-
-def test_an_older_node_gets_an_ordinary_failure(recorder):
-    result = {"outcome": "failed", "function": "charge", "retry_after_ms": 500}
-    older = {"lease_ms": 1000, "takes_function_names": True}
-    newer = older | {"takes_retry_after": True}
-    with Handfast(recorder.url) as hf:
-        polls = Polls(hf._link, [Saga("a", version=1)], 1)
-        for orders in [older, newer, older, older]:
-            recorder.answer = lambda _, orders=orders: (200, orders)
-            assert polls.report([result], is_stopping=False)
-    sent = [request.body["results"][0] for request in recorder.requests]
-    assert ["retry_after_ms" in one for one in sent] == [False, False, True, False]
-    assert ["function" in one for one in sent] == [False, True, True, True]

@@ -3,7 +3,7 @@
 import { refuseEmptying } from "../json.js";
 import { Template } from "./template.js";
 
-/** The field of a request. It is absent without labels, because an older node refuses it. */
+/** The field of a request. Empty labels must give the same request as none. */
 export function labelsOrNone<Labels extends object>(
   labels: Labels | null | undefined,
 ): Labels | undefined {

@@ -17,8 +17,6 @@ export const PAUSE_MS_MAX = 500;
 const RESPONSE_MS_LEAST = 10_000;
 /** Besides these, a node's refusal would be the same for ever. */
 const PASSING_STATUSES = [401, 408, 413, 425, 429];
-/** With these, an older node refuses a field that it does not know. */
-const UNREADABLE_STATUSES = [400, 422];
 
 /** The fields that differ between the requests of one worker. */
 type PollRequest = Pick<wire.WorkerPoll, "take" | "take_by_step" | "running" | "results"> & {
@@ -34,18 +32,6 @@ export function responseIn({ answer }: Call): wire.WorkerOrders | undefined {
   return answer?.status === 200 && response?.lease_ms ? response : undefined;
 }
 
-/** The field of a request. It is absent without limits, because an older node refuses it. */
-export function takeByStep(room: ReadonlyMap<string, number>): PollRequest["take_by_step"] {
-  return room.size > 0 ? Object.fromEntries(room) : undefined;
-}
-
-/** The cure, if the node may have refused the request because it is older than this SDK. */
-function upgradeCure({ code }: wire.Problem, request: PollRequest): string | undefined {
-  if (code === "no_such_route") return "Upgrade the node: this one has no workers.";
-  if (code !== "wrong_shape" || !request.take_by_step) return undefined;
-  return "Upgrade the node, or remove `concurrency` from the steps.";
-}
-
 /** The way from one worker to its resource. */
 export class WorkerLink {
   /** It is new for each start. */
@@ -58,12 +44,6 @@ export class WorkerLink {
   readonly #renewedAt = new BigInt64Array(new SharedArrayBuffer(8));
   #thread: RenewalThread | undefined;
   #isDown = false;
-  /** An older node refuses a result that names its function. */
-  #takesFunctionNames = false;
-  /** It outlasts an outage, because a result without its time would use up an attempt. */
-  #takesRetryAfter = false;
-  /** The same holds for a result that a stopping worker gives back. */
-  #takesGivenBack = false;
   /** The number of the next response with calls. The thread negates it to give those calls back. */
   readonly #nextResponse = new Int32Array(new SharedArrayBuffer(4)).fill(1);
 
@@ -84,13 +64,7 @@ export class WorkerLink {
   async send(request: PollRequest, signal: AbortSignal): Promise<Call> {
     const [sentAt, renewedAt] = [nowMs(), Atomics.load(this.#renewedAt, 0)];
     const silent_ms = renewedAt > 0 ? Math.max(0, Number(sentAt - renewedAt)) : 0;
-    const results = request.results?.map((result) => ({
-      ...result,
-      ...(!this.#takesFunctionNames && { function: undefined }),
-      ...(!this.#takesRetryAfter && { retry_after_ms: undefined }),
-      ...(!this.#takesGivenBack && { given_back: undefined }),
-    }));
-    const body = { ...this.#identity(), ...request, results, silent_ms };
+    const body = { ...this.#identity(), ...request, silent_ms };
     const ownMs = request.wait_ms + RESPONSE_MS_LEAST;
     const call = await this.transport.call("POST", this.#path, {
       body,
@@ -100,11 +74,6 @@ export class WorkerLink {
       signal,
     });
     const response = responseIn(call);
-    this.#takesFunctionNames = response?.takes_function_names === true;
-    if (response || UNREADABLE_STATUSES.includes(call.answer?.status ?? 0)) {
-      this.#takesRetryAfter = response?.takes_retry_after === true;
-      this.#takesGivenBack = response?.takes_given_back === true;
-    }
     if (!response) return call;
     this.leaseMs = response.lease_ms;
     // First, or a function that ends now would take its lost lease for renewed.
@@ -123,7 +92,7 @@ export class WorkerLink {
     const call = await this.send(request, signal);
     const [response, problem] = [responseIn(call), call.answer?.problem];
     if (problem && this.#isFinal(problem.status) && !problem.retryable) {
-      throw new ProblemError({ ...problem, cure: upgradeCure(problem, request) ?? problem.cure });
+      throw new ProblemError(problem);
     }
     if (!response) this.noteOutage(call.why);
     else if (this.#isDown) {
@@ -170,7 +139,7 @@ export class WorkerLink {
       body: { ...this.#identity(), take: 0, wait_ms: 0 },
       running,
       leaseMs: this.leaseMs,
-      unreadResponse: this.#takesGivenBack ? Atomics.load(this.#nextResponse, 0) : undefined,
+      unreadResponse: Atomics.load(this.#nextResponse, 0),
     });
   }
 

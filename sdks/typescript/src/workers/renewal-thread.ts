@@ -18,8 +18,8 @@ export interface Renewal {
   body: object;
   running: string[];
   leaseMs: number;
-  /** The number of the next response with calls. Absent if the node cannot name those calls. */
-  unreadResponse?: number;
+  /** The number of the next response with calls. */
+  unreadResponse: number;
 }
 
 /** The memory that a worker shares with its thread. */
@@ -49,7 +49,6 @@ parentPort.on("message", (renewal) => {
 
 async function renew(renewal) {
   const { urls, headers, running, leaseMs, unreadResponse } = renewal;
-  if (running.length === 0 && !unreadResponse) return;
   const sentAt = now();
   const silent_ms = Number(sentAt - Atomics.load(renewedAt, 0));
   const signal = AbortSignal.timeout(Math.max(leaseMs / 4, 1000));
@@ -60,8 +59,8 @@ async function renew(renewal) {
   };
   let pauseMs = leaseMs / 4;
   try {
-    const wants_other_leases = unreadResponse ? true : undefined;
-    const { lease_ms, stop = [], other_leases = [] } = await send({ running, wants_other_leases });
+    const orders = await send({ running, wants_other_leases: true });
+    const { lease_ms, stop = [], other_leases = [] } = orders;
     if (!lease_ms) throw new Error("refused");
     if (stop.length > 0) notices.postMessage(stop);
     Atomics.store(renewedAt, 0, sentAt);

@@ -12,7 +12,7 @@ import { register } from "../sagas/register.js";
 import type { AnySaga } from "../sagas/saga.js";
 import { targetOf } from "../session/joinable.js";
 import type { Transport } from "../link/transport.js";
-import { PAUSE_MS_MAX, type WorkerLink, takeByStep } from "./link.js";
+import { PAUSE_MS_MAX, type WorkerLink } from "./link.js";
 
 /** The sagas of one worker. */
 export interface WorkerSagas {
@@ -101,7 +101,7 @@ export async function registerWorker(
   signal: AbortSignal,
   onWait: () => void,
 ): Promise<void> {
-  const check = { take: 0, take_by_step: takeByStep(stepLimits), wait_ms: 0, running: [] };
+  const check = { take: 0, take_by_step: Object.fromEntries(stepLimits), wait_ms: 0, running: [] };
   for (const backoff = new Backoff(20, PAUSE_MS_MAX); ; await backoff.wait(signal)) {
     if (!(await link.poll(check, signal))) {
       onWait();

@@ -17,7 +17,7 @@ import type * as wire from "../wire.js";
 import { runAttempt } from "./attempt.js";
 import { awaitDecidedRuns } from "./decided-runs.js";
 import { HealthServer } from "./health.js";
-import { LEASES_MAX, PAUSE_MS_MAX, WorkerLink, takeByStep } from "./link.js";
+import { LEASES_MAX, PAUSE_MS_MAX, WorkerLink } from "./link.js";
 import { BLANK_AFTER_MS, keepRemovingOldRows } from "./old-rows.js";
 import { Reporter } from "./reporter.js";
 import { RunningFunctions, describeCall } from "./running.js";
@@ -252,7 +252,7 @@ export class Worker implements AsyncDisposable {
     const take = link.isStopping ? 0 : Math.max(0, this.#concurrency - taken);
     const request = {
       take,
-      take_by_step: takeByStep(this.#functions.roomByStep),
+      take_by_step: Object.fromEntries(this.#functions.roomByStep),
       wait_ms: Math.floor(link.leaseMs / 4),
       running: this.#leases(),
     };

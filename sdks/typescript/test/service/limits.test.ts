@@ -1,14 +1,12 @@
 // A step's `limit`, and `RetryLater`. The conformance suite has what all workers share.
 
 import assert from "node:assert/strict";
-import { json } from "node:stream/consumers";
 import { type TestContext, suite, test } from "node:test";
 import pg from "pg";
 
 import { Handfast, RetryLater, barrier, saga, type wire } from "../../src/index.js";
 import { failStep, startNode } from "../../src/testing.js";
 import { steps } from "../../src/web.js";
-import { WorkerLink } from "../../src/workers/link.js";
 import { needsPostgres, newPostgres } from "../support/databases.js";
 import { serve } from "../support/http.js";
 import { listener, number, sagaCall } from "./support.js";
@@ -180,25 +178,4 @@ test("a plain handler responds that it is in progress", needsPostgres, async () 
   const marks = ["handfast-answer", "retry-after"].map((name) => response.headers.get(name));
   assert.deepEqual([response.status, marks], [425, ["in-progress", "1.5"]]);
   assert.doesNotMatch(await response.text(), /secret/);
-});
-
-test("the time goes only to a node that takes it, also after an outage", async () => {
-  const older = { status: 200, body: { lease_ms: 1000 } };
-  const newer = { status: 200, body: { lease_ms: 1000, takes_retry_after: true } };
-  const [outage, refusal] = [502, 422].map((status) => ({ status, body: {} }));
-  const responses = [older, newer, outage, newer, refusal, newer, older, older];
-  const sent: boolean[] = [];
-  await using mock = await serve(async (request, response) => {
-    const { results } = (await json(request)) as wire.WorkerPoll;
-    const { status, body } = responses[sent.length]!;
-    sent.push(results?.[0]?.retry_after_ms === 500);
-    response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
-  });
-  const { transport } = new Handfast(mock.url);
-  const link = new WorkerLink(transport, "workers", { sagas: [], capacity: 1 }, () => undefined);
-  const results = [{ lease: "a", outcome: "failed", retry_after_ms: 500 } as const];
-  while (sent.length < responses.length) {
-    await link.send({ take: 0, wait_ms: 0, results }, new AbortController().signal);
-  }
-  assert.deepEqual(sent, [false, false, true, true, true, false, true, false]);
 });

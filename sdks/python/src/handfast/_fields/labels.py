@@ -22,7 +22,7 @@ def label_texts(labels: Labels) -> dict[str, str]:
 
 
 def with_label_texts(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Leaves out `labels` if there are none, because an older node refuses the field."""
+    """Leaves out empty `labels`, so that they give the same request as none."""
     sent = dict(fields)
     if labels := sent.pop("labels", None):
         sent["labels"] = label_texts(labels)

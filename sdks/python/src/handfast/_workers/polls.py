@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import logging
 import math
 import os
@@ -11,7 +10,7 @@ import secrets
 import socket
 import threading
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import httpx
@@ -19,7 +18,7 @@ import httpx
 from .. import wire
 from .._io import Fault, block
 from .._link.node_calls import Link, escape
-from ..errors import BadRequest, HandfastError, NotFound, NotHandfast, Unknown
+from ..errors import HandfastError, NotHandfast, Unknown
 from ..saga import Saga
 
 _log = logging.getLogger("handfast")
@@ -29,12 +28,6 @@ PAUSE_MAX = 0.5
 _RESPONSE_SECONDS_MIN = 5.0
 _BRIEF_WAIT_MS = 100
 _REFUSALS = (400, 403, 404, 405, 413, 422)
-# The fields of a result that an older node refuses, with the flags by which a node asks for them.
-_FLAGS_OF_NEWER_FIELDS = {
-    "function": "takes_function_names",
-    "retry_after_ms": "takes_retry_after",
-    "given_back": "takes_given_back",
-}
 
 
 class ReportRefused(Exception):
@@ -51,7 +44,6 @@ class Polls:
         names = sorted({*map(str, sagas)})
         self._identity = {"worker": self._name, "sagas": names, "capacity": capacity}
         self.lease_ms = 10_000
-        self._refused_fields = {*_FLAGS_OF_NEWER_FIELDS}
         self._renewed_at: float | None = None
         self._responded_at = -math.inf
         self._is_away, self._away_lock = False, threading.Lock()
@@ -60,25 +52,8 @@ class Polls:
 
     def check(self, step_limits: dict[str, int]) -> None:
         """Raises unless the node lets this worker take calls."""
-        body = self._body({"running": [], "take": 0, "wait_ms": 0, **_by_step(step_limits)})
-        try:
-            response: wire.WorkerOrders = block(
-                self._link.json("POST", self._path, body, reads=True)
-            )
-        except BadRequest as error:
-            if not step_limits:
-                raise
-            # The limits are the cause only if the node takes the request without them.
-            self.check({})
-            cure = "Upgrade the node, or remove `concurrency` from the steps."
-            problem = error.problem | {"detail": "this node cannot limit a step", "cure": cure}
-            raise BadRequest(problem, error.status) from error
-        except NotFound as error:
-            if error.code == "no_such_route":
-                cure = "Upgrade the node, or give the saga a `resource` and mount it."
-                problem = error.problem | {"detail": "this node has no workers", "cure": cure}
-                raise NotFound(problem, error.status) from None
-            raise
+        body = self._body({"running": [], "take": 0, "wait_ms": 0, "take_by_step": step_limits})
+        response: wire.WorkerOrders = block(self._link.json("POST", self._path, body, reads=True))
         self.lease_ms = response["lease_ms"]
         self._responded_at = time.monotonic()
 
@@ -94,7 +69,7 @@ class Polls:
         """Renews the leases, and waits for calls or for news of the leases."""
         wait_ms = min(self.lease_ms // 4, _BRIEF_WAIT_MS) if is_brief else self.lease_ms // 4
         fields = {"running": running, "take": count, "wait_ms": wait_ms, "stopping": is_stopping}
-        if response := self._send(fields | _by_step(by_step)):
+        if response := self._send(fields | {"take_by_step": by_step}):
             self.lease_ms = response["lease_ms"]
             self._responded_at = time.monotonic()
         return response
@@ -116,10 +91,8 @@ class Polls:
     def renewal(self, running: list[str], polled_at: float, *, is_stopping: bool) -> dict[str, Any]:
         """What the renewing process sends if the poll after that of `polled_at` is late."""
         lease = self.lease_seconds
-        identity = {name: self._identity[name] for name in ("worker", "capacity")}
-        if "given_back" not in self._refused_fields:
-            # The poll that is under way may bring calls, which this process cannot read in time.
-            identity = {**self._identity, "wants_other_leases": True}
+        # The poll that is under way may bring calls, which this process cannot read in time.
+        fields = {"take": 0, "wait_ms": 0, "stopping": is_stopping, "wants_other_leases": True}
         return {
             "running": running,
             "polled_at": polled_at,
@@ -128,22 +101,13 @@ class Polls:
             "lease_ms": self.lease_ms,
             "address": self._link.at,
             "headers": self._link.headers({"content-type": "application/json"}),
-            "body": {**identity, "take": 0, "wait_ms": 0, "stopping": is_stopping},
+            "body": {**self._identity, **fields},
         }
 
     def report(
         self, results: list[dict[str, Any]], *, is_stopping: bool
     ) -> wire.WorkerOrders | None:
-        fields = {"take": 0, "wait_ms": 0, "stopping": is_stopping}
-        if all(_FLAGS_OF_NEWER_FIELDS.keys().isdisjoint(one) for one in results):
-            return self._send({"results": results, **fields})
-        full = _without(self._refused_fields, results)
-        plain = _without(_FLAGS_OF_NEWER_FIELDS, results)
-        if full != plain:
-            # An older node may have taken over since the last response.
-            with contextlib.suppress(ReportRefused):
-                return self._send({"results": full, **fields})
-        return self._send({"results": plain, **fields})
+        return self._send({"results": results, "take": 0, "wait_ms": 0, "stopping": is_stopping})
 
     def note_failure(self, error: Exception) -> None:
         """Logs only the first failure of a series."""
@@ -174,20 +138,8 @@ class Polls:
                 raise
             self.note_failure(error)
             return None
-        self._refused_fields = {
-            field for field, flag in _FLAGS_OF_NEWER_FIELDS.items() if not response.get(flag)
-        }
         with self._away_lock:
             if self._is_away:
                 _log.info("the worker %s has reached the node", self._name)
             self._is_away = False
         return response
-
-
-def _without(fields: Collection[str], results: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    return [{key: one[key] for key in one if key not in fields} for one in results]
-
-
-def _by_step(counts: dict[str, int]) -> dict[str, Any]:
-    """An older node refuses the field even if it is empty."""
-    return {"take_by_step": counts} if counts else {}

@@ -92,7 +92,6 @@ record SagaStart<I>(Saga<I> saga, String gid, I input, Map<String, String> label
     for (Map.Entry<String, String> label : labels.entrySet()) {
       run = run.label(label.getKey(), label.getValue());
     }
-    // A node of an earlier release refuses the field.
     if (!delay.isZero()) {
       run = run.delay(delay);
     }

@@ -20,7 +20,6 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
-import java.util.stream.Collectors;
 
 /** The requests of a worker to one resource. */
 final class WorkerRequests {
@@ -33,7 +32,6 @@ final class WorkerRequests {
   private static final Duration RESPONSE_WITHIN_MIN = Duration.ofSeconds(5);
   private static final long PAUSE_MS_MAX = 500;
   private static final int HOST_CHARACTERS_MAX = 32;
-  private static final Set<String> NEWER_FIELDS = WorkerResult.FLAGS_OF_NEWER_FIELDS.keySet();
 
   private final Transport transport;
   private final String path;
@@ -42,7 +40,6 @@ final class WorkerRequests {
   private final int capacity;
   private final AtomicBoolean isNodeAway = new AtomicBoolean();
   private volatile boolean isStopping;
-  private volatile Set<String> refusedFields = NEWER_FIELDS;
   private volatile long leaseMs;
   private volatile long renewedAtNanos;
 
@@ -58,19 +55,9 @@ final class WorkerRequests {
    */
   void introduce(Duration timeout, Map<String, Integer> stepLimits) {
     renewedAtNanos = System.nanoTime();
-    Response response = transport.send(request(limitFields(stepLimits)).timeout(timeout));
-    if (response.status() == 422 && !stepLimits.isEmpty()) {
-      // This throws if the refusal has another cause.
-      introduce(timeout, Map.of());
-      throw new IllegalStateException(
-          "the node refuses the limits of steps: upgrade the node, or remove `concurrency`");
-    }
+    NodeRequest request = request(Map.of(Wire.WorkerPoll.TAKE_BY_STEP, stepLimits));
+    Response response = transport.send(request.timeout(timeout));
     leaseMs = bodyOf(response).number(Wire.WorkerOrders.LEASE_MS);
-  }
-
-  /** A node of an earlier release refuses the field, even if it is empty. */
-  private static Map<String, Object> limitFields(Map<String, Integer> takeByStep) {
-    return takeByStep.isEmpty() ? Map.of() : Map.of(Wire.WorkerPoll.TAKE_BY_STEP, takeByStep);
   }
 
   private static String newName() {
@@ -97,15 +84,12 @@ final class WorkerRequests {
   JsonObject poll(
       List<String> running, int take, Map<String, Integer> takeByStep, Consumer<String> onLost)
       throws InterruptedException {
-    Map<String, Object> fields = new HashMap<>(limitFields(takeByStep));
-    fields.putAll(
+    Map<String, Object> fields =
         Map.of(
-            Wire.WorkerPoll.RUNNING,
-            running,
-            Wire.WorkerPoll.TAKE,
-            take,
-            Wire.WorkerPoll.WAIT_MS,
-            leaseMs / 4));
+            Wire.WorkerPoll.RUNNING, running,
+            Wire.WorkerPoll.TAKE, take,
+            Wire.WorkerPoll.TAKE_BY_STEP, takeByStep,
+            Wire.WorkerPoll.WAIT_MS, leaseMs / 4);
     long sentAtNanos = System.nanoTime();
     JsonObject news = read(send(fields));
     if (news != null) {
@@ -124,17 +108,6 @@ final class WorkerRequests {
   }
 
   Response report(List<WorkerResult> results) {
-    List<WorkerResult> sent = results.stream().map(it -> it.without(refusedFields)).toList();
-    Response response = sendResults(sent);
-    boolean isRefused = response.status() == 400 || response.status() == 422;
-    if (!isRefused || sent.stream().noneMatch(WorkerResult::hasNewerField)) {
-      return response;
-    }
-    // An older node may have taken over since the last response.
-    return sendResults(results.stream().map(it -> it.without(NEWER_FIELDS)).toList());
-  }
-
-  private Response sendResults(List<WorkerResult> results) {
     return send(
         Map.of(Wire.WorkerPoll.RESULTS, results.stream().map(WorkerResult::fields).toList()));
   }
@@ -147,10 +120,6 @@ final class WorkerRequests {
   JsonObject read(Response response) throws InterruptedException {
     JsonObject body = response.isSuccess() ? JsonObject.parse(response.body()) : null;
     if (body != null && body.number(Wire.WorkerOrders.LEASE_MS) > 0) {
-      refusedFields =
-          NEWER_FIELDS.stream()
-              .filter(field -> !body.flag(WorkerResult.FLAGS_OF_NEWER_FIELDS.get(field)))
-              .collect(Collectors.toSet());
       if (isNodeAway.compareAndSet(true, false)) {
         LOG.log(Level.INFO, "worker " + name + " works with the node again");
       }

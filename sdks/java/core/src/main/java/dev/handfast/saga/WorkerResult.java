@@ -9,7 +9,6 @@ import dev.handfast.service.ErrorDescriber;
 import java.lang.System.Logger.Level;
 import java.util.HashMap;
 import java.util.Map;
-import java.util.Set;
 
 /**
  * The result of a call, as a worker reports it.
@@ -17,13 +16,6 @@ import java.util.Set;
  * @param fields its JSON object
  */
 record WorkerResult(Map<String, Object> fields) {
-  /** The fields that an older node refuses, with the flags by which a node asks for them. */
-  static final Map<String, String> FLAGS_OF_NEWER_FIELDS =
-      Map.of(
-          Wire.WorkerResult.FUNCTION, Wire.WorkerOrders.TAKES_FUNCTION_NAMES,
-          Wire.WorkerResult.RETRY_AFTER_MS, Wire.WorkerOrders.TAKES_RETRY_AFTER,
-          Wire.WorkerResult.GIVEN_BACK, Wire.WorkerOrders.TAKES_GIVEN_BACK);
-
   private static final System.Logger LOG = System.getLogger("dev.handfast");
   private static final int BODY_BYTES_MAX = 256 << 10;
 
@@ -118,18 +110,6 @@ record WorkerResult(Map<String, Object> fields) {
   /** Tells the node that the worker has stopped the function, which then uses no attempt. */
   WorkerResult givenBack() {
     return with(Wire.WorkerResult.GIVEN_BACK, true);
-  }
-
-  /** A copy without the fields that the node does not take. */
-  WorkerResult without(Set<String> refusedFields) {
-    Map<String, Object> kept = new HashMap<>(fields);
-    kept.keySet().removeAll(refusedFields);
-    return new WorkerResult(kept);
-  }
-
-  /** Whether an older node would refuse it. */
-  boolean hasNewerField() {
-    return FLAGS_OF_NEWER_FIELDS.keySet().stream().anyMatch(fields::containsKey);
   }
 
   /** Null removes the name of the function. */
