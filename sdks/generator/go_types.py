@@ -33,12 +33,10 @@ FIELD_TYPES = {
     "UnguardedSession": {"bound": "BoundSession"},
 }
 
-# Fields are written in the document's order, but after these, which keep their released order.
+# Fields are written in the document's order, but after these.
 FIRST_FIELDS = {
     # Services send it to their own clients.
     "Problem": ("type", "status", "code", "title", "detail", "cure", "retryable", "prefixes"),
-    # A released test compares its text.
-    "WorkerResult": ("lease", "outcome", "body", "needs_undo"),
 }
 
 # The SDK also holds these as maps, so their keys get constants.

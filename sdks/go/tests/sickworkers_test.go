@@ -174,7 +174,7 @@ func TestARefusalAfterALostLeaseIsLoggedAndReportedAsLate(t *testing.T) {
 	line := lines.await("has lost its lease")
 	check(t, strings.Contains(line, "gid="+name) && strings.Contains(line, "lease_ms=1000"), line)
 	report := requests.await("refused too late")
-	check(t, strings.Contains(report, `"outcome":"failed","needs_undo":true`), report)
+	check(t, strings.Contains(report, `"needs_undo":true,"outcome":"failed"`), report)
 	must(0, worker.Stop(t.Context()))
 }
 

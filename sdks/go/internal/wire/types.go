@@ -991,13 +991,13 @@ type WorkerPoll struct {
 }
 
 type WorkerResult struct {
-	Lease      string           `json:"lease"`
-	Outcome    string           `json:"outcome"`
 	Body       string           `json:"body,omitzero"`
-	NeedsUndo  bool             `json:"needs_undo,omitzero"`
 	Exception  *WorkerException `json:"exception,omitzero"`
 	Function   string           `json:"function,omitzero"`
 	GivenBack  bool             `json:"given_back,omitzero"`
+	Lease      string           `json:"lease"`
+	NeedsUndo  bool             `json:"needs_undo,omitzero"`
+	Outcome    string           `json:"outcome"`
 	RetryAfter int64            `json:"retry_after_ms,omitzero"`
 }
 

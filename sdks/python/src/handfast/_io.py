@@ -20,7 +20,7 @@ from asyncio import AbstractEventLoop
 from collections.abc import Coroutine, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 import httpx
 
@@ -37,8 +37,7 @@ from ._lean_http import (
 if TYPE_CHECKING:
     from .wire import Problem
 
-T = TypeVar("T")
-Flow = Coroutine[Any, Any, T]
+type Flow[T] = Coroutine[Any, Any, T]
 
 Request = httpx.Request | LeanRequest
 
@@ -141,7 +140,7 @@ class Fault:
     sent: bool = True
 
 
-class Job(Protocol[T]):  # type: ignore[misc]
+class Job[T](Protocol):
     """A flow that runs beside its caller: in a thread, or in a task."""
 
     def result(self) -> T: ...
@@ -157,13 +156,13 @@ class Io(Protocol):
 
     async def exchange(self, request: Request, within: float) -> ReceivedResponse | Fault: ...
 
-    def spawn(self, flow: Flow[T]) -> Job[T]:
+    def spawn[T](self, flow: Flow[T]) -> Job[T]:
         """Starts a flow. Cancelling it stops a task, but not a thread."""
 
     async def ended(self, job: Job[Any], within: float) -> bool:
         """Waits for the end of a job, and says whether it came in time."""
 
-    async def shielded(self, flow: Flow[T]) -> T:
+    async def shielded[T](self, flow: Flow[T]) -> T:
         """Runs a flow to its end. If the caller is cancelled meanwhile, that is raised then."""
 
     async def together(self, flows: Sequence[Flow[None]]) -> None:
@@ -188,7 +187,7 @@ def _late(within: float) -> Fault:
 _TOO_LONG = Fault(f"the answer is longer than {ANSWER_BYTES_MAX} bytes")
 
 
-class _Pool(Generic[T]):
+class _Pool[T]:
     """Lends each request a transport of its own, which has a connection for each address.
 
     For each request, httpx's own pool takes time in the square of its connections, and under load
@@ -282,7 +281,7 @@ class BlockingIo:
                 surplus.close()
         return ReceivedResponse(response.status_code, response.headers, bytes(body))
 
-    def spawn(self, flow: Flow[T]) -> Job[T]:
+    def spawn[T](self, flow: Flow[T]) -> Job[T]:
         future: concurrent.futures.Future[T] = concurrent.futures.Future()
         future.set_running_or_notify_cancel()
 
@@ -306,7 +305,7 @@ class BlockingIo:
                 watched.check()
         return bool(concurrent.futures.wait([future], within).done)
 
-    async def shielded(self, flow: Flow[T]) -> T:
+    async def shielded[T](self, flow: Flow[T]) -> T:
         return await flow
 
     async def together(self, flows: Sequence[Flow[None]]) -> None:
@@ -376,7 +375,7 @@ class AsyncIo:
                 await surplus.aclose()
         return ReceivedResponse(response.status_code, response.headers, bytes(body))
 
-    def spawn(self, flow: Flow[T]) -> Job[T]:
+    def spawn[T](self, flow: Flow[T]) -> Job[T]:
         task = asyncio.create_task(flow)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -386,7 +385,7 @@ class AsyncIo:
         done, _ = await asyncio.wait([cast("asyncio.Task[Any]", job)], timeout=within)
         return bool(done)
 
-    async def shielded(self, flow: Flow[T]) -> T:
+    async def shielded[T](self, flow: Flow[T]) -> T:
         task = cast("asyncio.Task[T]", self.spawn(flow))
         # Nobody reads the error of a flow whose caller is cancelled.
         task.add_done_callback(lambda _: task.cancelled() or task.exception())

@@ -6,17 +6,12 @@ import functools
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from decimal import Decimal
-from typing import Any, Generic, TypedDict, TypeVar, cast
+from typing import Any, Required, TypedDict, cast
 
 from . import wire
 from ._fields import durations, keywords, starts
 from ._link.node_calls import present
 from .template import Template, literal
-
-R = TypeVar("R")
-W = TypeVar("W", default=R)
-"""The result of `wait`."""
-F = TypeVar("F", bound=Callable[..., Any])
 
 _DURATIONS_IN = {
     "poll": durations.OF_POLL,
@@ -31,19 +26,16 @@ AnyCall = wire.Call | Template | Mapping[str, Any]
 """A call as in the API, in which a `Template` can stand for a string."""
 
 
-class _PollOptions(TypedDict):
-    responses: wire.Responses
-
-
-class PollOptions(_PollOptions, total=False):
+class PollOptions(TypedDict, total=False):
     """How the result of a step is fetched. Without `call`, the `Location` of its 202 is polled."""
 
+    responses: Required[wire.Responses]
     call: str | Template
     every: Time
     within: Time
 
 
-def _reports_failure(method: F) -> F:  # noqa: UP047 (`F` is a released name)
+def _reports_failure[F: Callable[..., Any]](method: F) -> F:
     """A block must also learn of an addition that fails before it is sent."""
 
     @functools.wraps(method)
@@ -57,7 +49,7 @@ def _reports_failure(method: F) -> F:  # noqa: UP047 (`F` is a released name)
     return cast(F, reporting)
 
 
-class Delivers(Generic[R]):
+class Delivers[R]:
     """The methods that add a delivery."""
 
     _deliveries = 0
@@ -154,7 +146,7 @@ class Delivers(Generic[R]):
         return self._add_branch(cast(wire.Branch, present(name=name, resource=resource, **fields)))
 
 
-class Adds(Delivers[R], Generic[R, W]):
+class Adds[R, W = R](Delivers[R]):
     """Methods that add a branch.
 
     A call is `"POST /path"`, or a dict with `call`, `body`, `headers` and `responses`. Further
@@ -164,6 +156,8 @@ class Adds(Delivers[R], Generic[R, W]):
 
     `for_each` is an expression that gives a list. The calls are made for each `item`, `at_once` at
     a time. Expressions are plain strings, never a `Template`.
+
+    `R` is the result of these methods, and `W` that of `wait`.
     """
 
     def add(self, branch: wire.Branch) -> R:

@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Literal, TypeVar, Unpack, cast
+from typing import Any, Literal, Unpack, cast
 
 from . import outcome, wire
 from ._blocks.called_service import Called
@@ -46,8 +46,6 @@ from .with_commit import WithCommit
 from .worker import Options, Worker
 
 __all__ = ["AsyncHandfast", "Handfast"]
-
-T = TypeVar("T")
 
 
 class Handfast(BlockingClient):
@@ -114,7 +112,7 @@ class Handfast(BlockingClient):
         run = Leasable(self._leases, self._link, gid, traceparent, sessions, **fields)
         return Transaction(run)
 
-    def retry(
+    def retry[T](
         self, gid: str, work: Callable[[Transaction], T], *, attempts: int = 5, **options: Any
     ) -> T:
         """Runs `work(tx)` in a block, again after each retryable abort, and returns its result.

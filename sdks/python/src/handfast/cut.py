@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Coroutine, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from ._io import block
 from ._link.node_calls import Link, escape, millis
@@ -15,8 +15,6 @@ from .errors import HandfastError, Unknown
 from .outcome import VOTES_MS
 from .wire import Cut as Cut
 from .wire import CutResource as CutResource
-
-D = TypeVar("D")
 
 log = logging.getLogger("handfast")
 
@@ -100,7 +98,7 @@ class _Snapshot:
 class Snapshot(_Snapshot):
     """A cut. When the block ends, so do the transactions that have joined it."""
 
-    def join(self, resource: str, db: D) -> D:
+    def join[D](self, resource: str, db: D) -> D:
         """Makes a session or connection read the cut until the block ends, and returns `db`.
 
         `db` is connected to the database of `resource`, and is not in a transaction yet.
@@ -119,7 +117,7 @@ class Snapshot(_Snapshot):
 class AsyncSnapshot(_Snapshot):
     """A `Snapshot` for asyncio."""
 
-    def join(self, resource: str, db: D) -> Coroutine[Any, Any, D]:
+    def join[D](self, resource: str, db: D) -> Coroutine[Any, Any, D]:
         """As `Snapshot.join`. The block raises if it is not awaited."""
 
         async def awaited() -> D:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Generic
+from typing import Any
 
-from ._events.streams import AsOf, Codec, Executed, Loaded, S, Snapshots, Streams
+from ._events.streams import AsOf, Codec, Decider, Executed, Loaded, Snapshots, Streams
 from ._io import block
 from .client import AsyncHandfast, Handfast
 from .errors import IdTaken, Unreadable
@@ -23,7 +23,7 @@ __all__ = [
 ]
 
 
-class _Repository(Generic[S]):
+class _Repository[S: Decider]:
     def __init__(
         self,
         hf: Handfast | AsyncHandfast,
@@ -47,7 +47,7 @@ class _Repository(Generic[S]):
         self._streams = Streams(hf._link, state, codec, snapshots)
 
 
-class Repository(_Repository[S]):
+class Repository[S: Decider](_Repository[S]):
     """The streams of a decider."""
 
     def load(
@@ -81,7 +81,7 @@ class Repository(_Repository[S]):
         block(self._streams.discard_snapshot(stream))
 
 
-class AsyncRepository(_Repository[S]):
+class AsyncRepository[S: Decider](_Repository[S]):
     """As `Repository`, for asyncio. `decide` and `evolve` stay plain functions."""
 
     async def load(

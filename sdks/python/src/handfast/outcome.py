@@ -9,7 +9,7 @@ import sys
 import uuid
 from collections.abc import Coroutine, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeVar, cast, overload
+from typing import Any, cast, overload
 
 from . import json, wire
 from ._edition import KEYS_FROM_NODE
@@ -38,8 +38,6 @@ from .errors import (
 )
 from .saga import Saga, Step
 from .template import literal
-
-T = TypeVar("T")
 
 # The node's defaults, from which the time for an answer is worked out.
 VOTES_MS = 5_000
@@ -75,9 +73,9 @@ class Committed:
         }
 
     @overload
-    def output(self, step: Step[..., Coroutine[Any, Any, T]]) -> T: ...
+    def output[T](self, step: Step[..., Coroutine[Any, Any, T]]) -> T: ...
     @overload
-    def output(self, step: Step[..., T]) -> T: ...
+    def output[T](self, step: Step[..., T]) -> T: ...
     @overload
     def output(self, step: str) -> Any: ...
     def output(self, step: Step[..., Any] | str) -> Any:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Coroutine
-from typing import Any, TypeVar, cast, overload
+from typing import Any, cast, overload
 
 from . import outcome, wire
 from ._io import block, block_until_cancelled
@@ -14,8 +14,6 @@ from .outcome import Committed, Started
 from .saga import Step
 
 __all__ = ["AsyncRun", "Run"]
-
-T = TypeVar("T")
 
 
 class _Base(Started):
@@ -62,9 +60,9 @@ class Run(_Base):
         return block_until_cancelled(self._wait(timeout))
 
     @overload
-    def output(self, step: Step[..., Coroutine[Any, Any, T]]) -> T: ...
+    def output[T](self, step: Step[..., Coroutine[Any, Any, T]]) -> T: ...
     @overload
-    def output(self, step: Step[..., T]) -> T: ...
+    def output[T](self, step: Step[..., T]) -> T: ...
     @overload
     def output(self, step: str) -> Any: ...
     def output(self, step: Step[..., Any] | str) -> Any:
@@ -92,9 +90,9 @@ class AsyncRun(_Base):
         return await self._wait(timeout)
 
     @overload
-    async def output(self, step: Step[..., Coroutine[Any, Any, T]]) -> T: ...
+    async def output[T](self, step: Step[..., Coroutine[Any, Any, T]]) -> T: ...
     @overload
-    async def output(self, step: Step[..., T]) -> T: ...
+    async def output[T](self, step: Step[..., T]) -> T: ...
     @overload
     async def output(self, step: str) -> Any: ...
     async def output(self, step: Step[..., Any] | str) -> Any:

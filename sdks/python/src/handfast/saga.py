@@ -6,7 +6,7 @@ import functools
 import inspect
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, Generic, Optional, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, Optional, Protocol, cast, overload
 
 from . import _types, json, wire
 from ._edition import EDITION, check_edition
@@ -23,9 +23,6 @@ from .template import Template
 
 __all__ = ["Saga", "Step", "Wait"]
 
-P = ParamSpec("P")
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
 
 # Longer than the node's default, to outlast a deployment. It is part of stored definitions,
 # so another value would make every application fail at start-up.
@@ -36,7 +33,7 @@ _NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,63}")
 _PREFIX = re.compile(r"(/[A-Za-z0-9_-][A-Za-z0-9._-]*)+")
 
 
-class Step(Generic[P, T]):
+class Step[**P, T]:
     """A function of a saga. Calling it calls the plain function."""
 
     def __init__(
@@ -68,10 +65,14 @@ class Step(Generic[P, T]):
         return cast(T, self._functions["do"].work(*arguments, **keywords))
 
     @overload
-    def undo(self, work: F, *, timeout: Duration | None = None) -> F: ...
+    def undo[F: Callable[..., Any]](self, work: F, *, timeout: Duration | None = None) -> F: ...
     @overload
-    def undo(self, *, timeout: Duration | None = None) -> Callable[[F], F]: ...
-    def undo(self, work: F | None = None, *, timeout: Duration | None = None) -> Any:
+    def undo[F: Callable[..., Any]](
+        self, *, timeout: Duration | None = None
+    ) -> Callable[[F], F]: ...
+    def undo[F: Callable[..., Any]](
+        self, work: F | None = None, *, timeout: Duration | None = None
+    ) -> Any:
         """Declares the function that takes this step back. `output` is what the step returned.
 
         Without a `timeout`, it has that of its step.
@@ -135,7 +136,7 @@ class Step(Generic[P, T]):
 
 
 class _Decorator(Protocol):
-    def __call__(self, work: Callable[P, T], /) -> Step[P, T]: ...
+    def __call__[**P, T](self, work: Callable[P, T], /) -> Step[P, T]: ...
 
 
 class _Declares:
@@ -145,7 +146,7 @@ class _Declares:
         self._declare = functools.partial(saga._declare, kind)
 
     @overload
-    def __call__(
+    def __call__[**P, T](
         self, work: Callable[P, T], /, *, limit: wire.StepLimit | None = None, **options: Any
     ) -> Step[P, T]: ...
     @overload
@@ -329,7 +330,7 @@ class Saga(Adds[None, Wait]):
         earlier = {**self._unchecked_definition(), "input": self._library_schema}
         return cast(wire.SagaDefinition, earlier)
 
-    def _declare(
+    def _declare[**P, T](
         self,
         kind: str,
         work: Callable[P, T],

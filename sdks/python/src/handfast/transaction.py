@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Coroutine
-from typing import Any, Generic, TypeVar
+from typing import Any, Self
 
 from . import wire
 from ._blocks.open_transaction import Open
@@ -12,14 +12,8 @@ from ._io import block
 from .branches import Adds
 from .outcome import Committed
 
-D = TypeVar("D")
-R = TypeVar("R")
-W = TypeVar("W", bound=Work)
-B = TypeVar("B", bound="Outbox")
-A = TypeVar("A", bound="AsyncOutbox")
 
-
-class _Calls(Generic[W]):
+class _Calls[W: Work]:
     _run: W
 
     def headers(self, method: str | None = None) -> dict[str, str]:
@@ -30,7 +24,7 @@ class _Calls(Generic[W]):
         """
         return self._run.headers(method)
 
-    def joined(self, response: R) -> R:
+    def joined[R](self, response: R) -> R:
         """Notes which branches a called service has added, and returns `response`.
 
         It is the response of an HTTP client such as httpx or requests, or the headers of a success.
@@ -41,10 +35,10 @@ class _Calls(Generic[W]):
         return response
 
 
-class Joins(_Calls[W]):
+class Joins[W: Work](_Calls[W]):
     """What the opener of a transaction and a called service both can do."""
 
-    def join(self, resource: str, db: D, *, name: str | None = None) -> D:
+    def join[D](self, resource: str, db: D, *, name: str | None = None) -> D:
         """Makes all further work of a session or connection a branch, and returns `db`.
 
         `db` is connected to the database of `resource`, and is not in a transaction yet.
@@ -55,10 +49,10 @@ class Joins(_Calls[W]):
         return db
 
 
-class AsyncJoins(_Calls[W]):
+class AsyncJoins[W: Work](_Calls[W]):
     """`Joins` for asyncio."""
 
-    def join(self, resource: str, db: D, *, name: str | None = None) -> Coroutine[Any, Any, D]:
+    def join[D](self, resource: str, db: D, *, name: str | None = None) -> Coroutine[Any, Any, D]:
         """As `Transaction.join`. If it is not awaited, writes raise and the transaction aborts."""
         return self._run.join_when_awaited(name or resource, resource, db)
 
@@ -94,7 +88,7 @@ class Outbox(_Block, Adds[Any]):
         """Adds a branch. A step or wait runs now and returns its output; all others at the end."""
         return block(self._run.add(branch))
 
-    def __enter__(self: B) -> B:
+    def __enter__(self) -> Self:
         block(self._run.enter())
         return self
 
@@ -113,7 +107,7 @@ class AsyncOutbox(_Block, Adds[Coroutine[Any, Any, Any]]):
         """As `Outbox.add`."""
         return self._run.add_when_awaited(branch)
 
-    async def __aenter__(self: A) -> A:
+    async def __aenter__(self) -> Self:
         await self._run.enter()
         return self
 

@@ -1,25 +1,19 @@
-"""The JSON of the API, under the names that /openapi.json gives it and explains.
-
-A class with an underscore holds the fields that are always there, or those named like a keyword.
-"""
+"""The JSON of the API, under the names that /openapi.json gives it and explains."""
 
 # Made by sdks/generate.py from docs/openapi.json. Do not edit.
 # ruff: noqa: E501
 # fmt: off
 
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
 
-class _AbortReason(TypedDict):
+class AbortReason(TypedDict):
+    body: NotRequired[Any]
+    branch: NotRequired[str]
     code: str
+    cure: NotRequired[str]
     message: str
     retryable: bool
-
-
-class AbortReason(_AbortReason, total=False):
-    body: Any
-    branch: str
-    cure: str
 
 
 AckWhen = Literal["decided", "applied"]
@@ -40,23 +34,17 @@ class Fence(TypedDict):
     token: int
 
 
-class _AppendedEvents(TypedDict):
+class AppendedEvents(TypedDict):
     position: int
+    repeated: NotRequired[bool]
     versions: dict[str, int]
 
 
-class AppendedEvents(_AppendedEvents, total=False):
-    repeated: bool
-
-
-class _Asking(TypedDict):
+class Asking(TypedDict):
     attempts: int
+    last_answer: NotRequired[str]
+    next_attempt_at_ms: NotRequired[int]
     resource: str
-
-
-class Asking(_Asking, total=False):
-    last_answer: str
-    next_attempt_at_ms: int
 
 
 AuditResult = Literal["done", "accepted", "refused", "unknown"]
@@ -143,50 +131,38 @@ BranchState = Literal["waiting", "working", "done", "undone", "skipped", "not-do
 Skipped = Literal["if", "cancelled"]
 
 
-class _BulkDone(TypedDict):
+class BulkDone(TypedDict):
+    already: NotRequired[list[str]]
+    dry_run: NotRequired[bool]
+    next: NotRequired[str]
+    refused: NotRequired[dict[str, str]]
     taken: list[str]
+    unchecked: NotRequired[list[str]]
+    unknown: NotRequired[list[str]]
+    warnings: NotRequired[dict[str, str]]
 
 
-class BulkDone(_BulkDone, total=False):
-    already: list[str]
-    dry_run: bool
-    next: str
-    refused: dict[str, str]
-    unchecked: list[str]
-    unknown: list[str]
-    warnings: dict[str, str]
-
-
-class _CallAttempt(TypedDict):
+class CallAttempt(TypedDict):
+    answer: NotRequired[str]
     call: str
+    in_progress: NotRequired[bool]
+    took_ms: NotRequired[int]
 
 
-class CallAttempt(_CallAttempt, total=False):
-    answer: str
-    in_progress: bool
-    took_ms: int
-
-
-class _SentCall(TypedDict):
+class SentCall(TypedDict):
+    body: NotRequired[str]
     call: str
     idempotency_key: str
-
-
-class SentCall(_SentCall, total=False):
-    body: str
-    params: list[list[Any]]
+    params: NotRequired[list[list[Any]]]
 
 
 class CancelDelivery(TypedDict):
     branch: str
 
 
-class _RecoveryPoint(TypedDict):
+class RecoveryPoint(TypedDict):
+    data: NotRequired[Any]
     name: str
-
-
-class RecoveryPoint(_RecoveryPoint, total=False):
-    data: Any
 
 
 class ClockTime(TypedDict):
@@ -196,31 +172,25 @@ class ClockTime(TypedDict):
 KeyEnd = Literal["done", "failed", "retry", "unknown"]
 
 
-class _StoredResponse(TypedDict):
+class StoredResponse(TypedDict):
+    base64: NotRequired[bool]
+    body: NotRequired[str]
+    headers: NotRequired[dict[str, str]]
+    omitted: NotRequired[bool]
     status: int
 
 
-class StoredResponse(_StoredResponse, total=False):
-    base64: bool
-    body: str
-    headers: dict[str, str]
-    omitted: bool
-
-
-class _StepFailure(TypedDict):
+class StepFailure(TypedDict):
     at_ms: int
     branch: str
     failed_attempts: int
+    function: NotRequired[str]
+    is_current: NotRequired[bool]
     message: str
     resource: str
+    stack: NotRequired[str]
     verb: str
-
-
-class StepFailure(_StepFailure, total=False):
-    function: str
-    is_current: bool
-    stack: str
-    worker: str
+    worker: NotRequired[str]
 
 
 class CutResource(TypedDict, total=False):
@@ -246,35 +216,26 @@ class EventQuery(TypedDict, total=False):
     types: list[str]
 
 
-class _EventsDone(TypedDict):
+class EventsDone(TypedDict):
     lease: str
+    positions: NotRequired[list[int]]
+    release: NotRequired[bool]
 
 
-class EventsDone(_EventsDone, total=False):
-    positions: list[int]
-    release: bool
-
-
-class _StreamState(TypedDict):
+class StreamState(TypedDict):
+    closed: NotRequired[bool]
     first: int
     last: int
     name: str
 
 
-class StreamState(_StreamState, total=False):
-    closed: bool
-
-
 RawJson = Any
 
 
-class _FieldError(TypedDict):
+class FieldError(TypedDict):
     message: str
+    missing: NotRequired[str]
     pointer: str
-
-
-class FieldError(_FieldError, total=False):
-    missing: str
 
 
 FindingLevel = Literal["ok", "warning", "error"]
@@ -286,13 +247,10 @@ class OpenRuns(TypedDict):
     running: int
 
 
-class _FlowAction(TypedDict):
+class FlowAction(TypedDict):
+    error: NotRequired[str]
     gid: str
     state: str
-
-
-class FlowAction(_FlowAction, total=False):
-    error: str
 
 
 class FlowExpectation(TypedDict, total=False):
@@ -301,20 +259,17 @@ class FlowExpectation(TypedDict, total=False):
     within_ms: int
 
 
-class _FlowEvent(TypedDict):
+class FlowEvent(TypedDict):
     at_ms: int
+    causationid: NotRequired[str]
+    cause: NotRequired[int]
     clock: int
     concurrent: list[int]
     id: str
     position: int
+    source: NotRequired[str]
     stream: str
     type: str
-
-
-class FlowEvent(_FlowEvent, total=False):
-    causationid: str
-    cause: int
-    source: str
 
 
 FlowMode = Literal["one_of", "all_of"]
@@ -344,15 +299,12 @@ class Scope(TypedDict, total=False):
 KeyOp = dict[str, Any]
 
 
-class _Lease(TypedDict):
+class Lease(TypedDict):
     lease: str
     lock: str
     token: int
     ttl_ms: int
-
-
-class Lease(_Lease, total=False):
-    waited_ms: int
+    waited_ms: NotRequired[int]
 
 
 ListOrder = Literal["changed", "gid"]
@@ -364,14 +316,11 @@ MessageFormat = Literal["structured", "binary", "plain"]
 Outcome = Literal["committed", "aborted", "unknown"]
 
 
-class _ProjectionProgress(TypedDict):
+class ProjectionProgress(TypedDict):
+    error: NotRequired[str]
+    live: NotRequired[bool]
     position: int
     version: int
-
-
-class ProjectionProgress(_ProjectionProgress, total=False):
-    error: str
-    live: bool
 
 
 class QueueOptions(TypedDict, total=False):
@@ -379,16 +328,13 @@ class QueueOptions(TypedDict, total=False):
     key: str
 
 
-class _QueuedRun(TypedDict):
+class QueuedRun(TypedDict):
+    behind: NotRequired[str]
+    delayed_until_ms: NotRequired[int]
+    key: NotRequired[str]
     locks: list[str]
+    on_hold: NotRequired[bool]
     since_ms: int
-
-
-class QueuedRun(_QueuedRun, total=False):
-    behind: str
-    delayed_until_ms: int
-    key: str
-    on_hold: bool
 
 
 ReceiptStatus = Literal["taken", "kept", "repeated", "ignored"]
@@ -398,28 +344,19 @@ class RenewEvents(TypedDict):
     lease: str
 
 
-class _RenewKey(TypedDict):
+class RenewKey(TypedDict):
+    lease_ms: NotRequired[int]
     owner: str
 
 
-class RenewKey(_RenewKey, total=False):
-    lease_ms: int
-
-
-class _RenewLeases(TypedDict):
+class RenewLeases(TypedDict):
     leases: list[str]
+    ttl_ms: NotRequired[int]
 
 
-class RenewLeases(_RenewLeases, total=False):
-    ttl_ms: int
-
-
-class _RenewedLeases(TypedDict):
+class RenewedLeases(TypedDict):
+    lost: NotRequired[dict[str, str]]
     renewed: dict[str, int]
-
-
-class RenewedLeases(_RenewedLeases, total=False):
-    lost: dict[str, str]
 
 
 ReplyOp = Literal["do", "undo"]
@@ -442,41 +379,32 @@ class ResultSet(TypedDict):
     rows: list[list[Any]]
 
 
-class _SagaLine(TypedDict):
+class SagaLine(TypedDict):
     applied_at_ms: int
+    description: NotRequired[str]
     name: str
     versions: list[int]
 
 
-class SagaLine(_SagaLine, total=False):
-    description: str
-
-
-class _Scan(TypedDict):
+class Scan(TypedDict):
+    above: NotRequired[int]
+    after: NotRequired[str]
+    below: NotRequired[int]
+    limit: NotRequired[int]
     op: Literal["scan"]
     prefix: str
+    rows: NotRequired[int]
 
 
-class Scan(_Scan, total=False):
-    above: int
-    after: str
-    below: int
-    limit: int
-    rows: int
-
-
-class _Session(TypedDict):
+class Session(TypedDict):
     begin: list[str]
     close: bool
+    commit: NotRequired[list[str]]
     database: str
     id: str
     prepare: list[str]
+    reset: NotRequired[list[str]]
     rollback: list[str]
-
-
-class Session(_Session, total=False):
-    commit: list[str]
-    reset: list[str]
 
 
 SessionKind = Literal["session"]
@@ -485,22 +413,16 @@ SessionKind = Literal["session"]
 State = Literal["preparing", "running", "held", "deciding", "committing", "aborting", "committed", "aborted", "mixed"]
 
 
-class _StuckAt(TypedDict):
+class StuckAt(TypedDict):
+    branch: NotRequired[str]
     last_answer: str
     resource: str
 
 
-class StuckAt(_StuckAt, total=False):
-    branch: str
-
-
-class _TakeCut(TypedDict):
+class TakeCut(TypedDict):
+    keep_ms: NotRequired[int]
     resources: list[str]
-
-
-class TakeCut(_TakeCut, total=False):
-    keep_ms: int
-    timeout_ms: int
+    timeout_ms: NotRequired[int]
 
 
 class TakeEvents(TypedDict, total=False):
@@ -512,13 +434,10 @@ class TakeEvents(TypedDict, total=False):
     worker: str
 
 
-class _TakeSessionLease(TypedDict):
+class TakeSessionLease(TypedDict):
+    deadline_ms: NotRequired[int]
+    local: NotRequired[str]
     resources: list[str]
-
-
-class TakeSessionLease(_TakeSessionLease, total=False):
-    deadline_ms: int
-    local: str
 
 
 Ticket = str
@@ -563,17 +482,14 @@ class AcquireLock(TypedDict, total=False):
     wait_ms: int
 
 
-class _LockHolder(TypedDict):
+class LockHolder(TypedDict):
+    expires_in_ms: NotRequired[int]
     granted_at_ms: int
+    lost: NotRequired[bool]
+    mode: NotRequired[LockMode]
     owner: str
     token: int
-
-
-class LockHolder(_LockHolder, total=False):
-    expires_in_ms: int
-    lost: bool
-    mode: LockMode
-    transaction: bool
+    transaction: NotRequired[bool]
 
 
 class StreamCheck(TypedDict):
@@ -581,21 +497,18 @@ class StreamCheck(TypedDict):
     stream: str
 
 
-class _AuditEntry(TypedDict):
+class AuditEntry(TypedDict):
+    arguments: NotRequired[dict[str, str]]
     at_ms: int
     by: str
+    code: NotRequired[str]
     command: str
     id: int
+    reason: NotRequired[str]
+    request_id: NotRequired[str]
     result: AuditResult
-
-
-class AuditEntry(_AuditEntry, total=False):
-    arguments: dict[str, str]
-    code: str
-    reason: str
-    request_id: str
-    taken: list[str]
-    target: str
+    taken: NotRequired[list[str]]
+    target: NotRequired[str]
 
 
 class EndedSteps(TypedDict):
@@ -638,22 +551,19 @@ class StepOptions(TypedDict, total=False):
     on_exhausted: OnExhausted
 
 
-class _TimelineEntry(TypedDict):
+class TimelineEntry(TypedDict):
     at_ms: int
+    attempt: NotRequired[CallAttempt]
+    begins_polling: NotRequired[bool]
+    branch: NotRequired[str]
+    call: NotRequired[str]
+    committed: NotRequired[bool]
+    detail: NotRequired[str]
+    position: NotRequired[int]
+    results: NotRequired[dict[str, str]]
+    took_ms: NotRequired[int]
+    tries: NotRequired[int]
     what: str
-
-
-class TimelineEntry(_TimelineEntry, total=False):
-    attempt: CallAttempt
-    begins_polling: bool
-    branch: str
-    call: str
-    committed: bool
-    detail: str
-    position: int
-    results: dict[str, str]
-    took_ms: int
-    tries: int
 
 
 class CheckpointKey(TypedDict):
@@ -661,24 +571,18 @@ class CheckpointKey(TypedDict):
     point: RecoveryPoint
 
 
-class _KeyRun(TypedDict):
+class KeyRun(TypedDict):
     attempt: int
     lease_ms: int
     owner: str
+    points: NotRequired[list[RecoveryPoint]]
     scope: str
 
 
-class KeyRun(_KeyRun, total=False):
-    points: list[RecoveryPoint]
-
-
-class _CompleteKey(TypedDict):
+class CompleteKey(TypedDict):
+    end: NotRequired[KeyEnd]
     owner: str
-
-
-class CompleteKey(_CompleteKey, total=False):
-    end: KeyEnd
-    response: StoredResponse
+    response: NotRequired[StoredResponse]
 
 
 class KeyReplay(TypedDict):
@@ -687,13 +591,10 @@ class KeyReplay(TypedDict):
     response: StoredResponse
 
 
-class _CurrentStep(TypedDict):
+class CurrentStep(TypedDict):
     branch: str
+    failure: NotRequired[StepFailure]
     verb: str
-
-
-class CurrentStep(_CurrentStep, total=False):
-    failure: StepFailure
 
 
 class Cut(TypedDict):
@@ -702,22 +603,16 @@ class Cut(TypedDict):
     resources: dict[str, CutResource]
 
 
-class _EndedStepsQuery(TypedDict):
+class EndedStepsQuery(TypedDict):
     ended_for_ms: int
+    purpose: NotRequired[RowPurpose]
     rows: list[BarrierRow]
     sagas: list[str]
 
 
-class EndedStepsQuery(_EndedStepsQuery, total=False):
-    purpose: RowPurpose
-
-
-class _QueryCheck(TypedDict):
+class QueryCheck(TypedDict):
+    after: NotRequired[int]
     query: list[EventQuery]
-
-
-class QueryCheck(_QueryCheck, total=False):
-    after: int
 
 
 class ReadEvents(TypedDict, total=False):
@@ -737,93 +632,72 @@ class ReadEvents(TypedDict, total=False):
     upcast: str
 
 
-class _FailedCheck(TypedDict):
+class FailedCheck(TypedDict):
     detail: str
     field: str
+    position: NotRequired[int]
+    stream: NotRequired[StreamState]
 
 
-class FailedCheck(_FailedCheck, total=False):
-    position: int
-    stream: StreamState
-
-
-class _FailedItem(TypedDict):
+class FailedItem(TypedDict):
+    attempts: NotRequired[int]
     id: str
     index: int
+    item: NotRequired[RawJson]
+    last_answer: NotRequired[str]
+    output: NotRequired[RawJson]
+    refused: NotRequired[bool]
+    stuck: NotRequired[bool]
 
 
-class FailedItem(_FailedItem, total=False):
-    attempts: int
-    item: RawJson
-    last_answer: str
-    output: RawJson
-    refused: bool
-    stuck: bool
-
-
-class _NewEvent(TypedDict):
+class NewEvent(TypedDict):
+    data: NotRequired[RawJson]
+    id: NotRequired[str]
+    metadata: NotRequired[RawJson]
+    personal: NotRequired[dict[str, RawJson]]
+    schema_version: NotRequired[int]
     stream: str
+    tags: NotRequired[list[str]]
+    time: NotRequired[str]
     type: str
 
 
-class NewEvent(_NewEvent, total=False):
-    data: RawJson
-    id: str
-    metadata: RawJson
-    personal: dict[str, RawJson]
-    schema_version: int
-    tags: list[str]
-    time: str
-
-
-class _SendSignal(TypedDict):
+class SendSignal(TypedDict):
+    data: NotRequired[RawJson]
     name: str
 
 
-class SendSignal(_SendSignal, total=False):
-    data: RawJson
-
-
-class _Snapshot(TypedDict):
+class Snapshot(TypedDict):
     at_ms: int
     first: int
     format: str
     position: int
     state: RawJson
+    subjects: NotRequired[list[str]]
     version: int
 
 
-class Snapshot(_Snapshot, total=False):
-    subjects: list[str]
-
-
-class _StoredEvent(TypedDict):
+class StoredEvent(TypedDict):
     at_ms: int
+    data: NotRequired[RawJson]
+    id: NotRequired[str]
+    metadata: NotRequired[RawJson]
+    personal: NotRequired[dict[str, RawJson]]
     position: int
+    schema_version: NotRequired[int]
     stream: str
+    tags: NotRequired[list[str]]
+    time: NotRequired[str]
     type: str
     version: int
 
 
-class StoredEvent(_StoredEvent, total=False):
-    data: RawJson
-    id: str
-    metadata: RawJson
-    personal: dict[str, RawJson]
-    schema_version: int
-    tags: list[str]
-    time: str
-
-
-class _SagaFinding(TypedDict):
+class SagaFinding(TypedDict):
+    better: NotRequired[str]
+    branch: NotRequired[str]
     code: str
     level: FindingLevel
     message: str
-
-
-class SagaFinding(_SagaFinding, total=False):
-    better: str
-    branch: str
 
 
 class FlowExpected(TypedDict):
@@ -834,17 +708,13 @@ class FlowExpected(TypedDict):
     overdue: bool
 
 
-class _RunHead(TypedDict):
+class FlowRunSummary(TypedDict):
     correlationid: str
     flow: str
     missing: list[str]
     started_at_ms: int
     state: FlowState
     updated_at_ms: int
-
-
-class FlowRunSummary(_RunHead, total=False):
-    pass
 
 
 class GroupRetry(TypedDict, total=False):
@@ -854,36 +724,30 @@ class GroupRetry(TypedDict, total=False):
     then: GroupGivesUp
 
 
-class _Resource(TypedDict):
+class Resource(TypedDict):
+    call_timeout_ms: NotRequired[int]
     calls: int
+    foreign: NotRequired[int]
     health: Health
     kind: str
+    last_fault: NotRequired[str]
     name: str
+    oldest_in_doubt_ms: NotRequired[int]
+    peer: NotRequired[str]
+    prepared: NotRequired[int]
+    scanned_at_ms: NotRequired[int]
+    stuck: NotRequired[int]
+    unfit: NotRequired[str]
 
 
-class Resource(_Resource, total=False):
-    call_timeout_ms: int
-    foreign: int
-    last_fault: str
-    oldest_in_doubt_ms: int
-    peer: str
-    prepared: int
-    scanned_at_ms: int
-    stuck: int
-    unfit: str
-
-
-class _Identity(TypedDict):
+class Identity(TypedDict):
+    dev: NotRequired[bool]
+    expires_at_ms: NotRequired[int]
+    name: NotRequired[str]
     role: str
+    scope: NotRequired[Scope]
     tokens: bool
-
-
-class Identity(_Identity, total=False):
-    dev: bool
-    expires_at_ms: int
-    name: str
-    scope: Scope
-    without_payloads: bool
+    without_payloads: NotRequired[bool]
 
 
 class ListFilter(TypedDict, total=False):
@@ -914,26 +778,20 @@ class Message(TypedDict, total=False):
     type: str
 
 
-class _Receipt(TypedDict):
+class Receipt(TypedDict):
     branch: str
+    differs: NotRequired[bool]
     gid: str
     status: ReceiptStatus
+    unused_as: NotRequired[str]
 
 
-class Receipt(_Receipt, total=False):
-    differs: bool
-    unused_as: str
-
-
-class _SendReply(TypedDict):
+class SendReply(TypedDict):
     branch: str
-
-
-class SendReply(_SendReply, total=False):
-    op: ReplyOp
-    output: RawJson
-    reason: str
-    result: ReplyResult
+    op: NotRequired[ReplyOp]
+    output: NotRequired[RawJson]
+    reason: NotRequired[str]
+    result: NotRequired[ReplyResult]
 
 
 class Responses(TypedDict, total=False):
@@ -952,28 +810,25 @@ class SessionBranch(TypedDict):
     resource: str
 
 
-_Waiting = TypedDict("_Waiting", {"for": WaitingFor, "since_ms": int})
+Waiting = TypedDict("Waiting", {
+    "branch": NotRequired[str],
+    "for": WaitingFor,
+    "signal": NotRequired[str],
+    "signals": NotRequired[list[str]],
+    "since_ms": int,
+    "until_ms": NotRequired[int],
+})
 
 
-class Waiting(_Waiting, total=False):
-    branch: str
-    signal: str
-    signals: list[str]
-    until_ms: int
-
-
-class _WorkerResult(TypedDict):
+class WorkerResult(TypedDict):
+    body: NotRequired[str]
+    exception: NotRequired[WorkerException]
+    function: NotRequired[str]
+    given_back: NotRequired[bool]
     lease: str
+    needs_undo: NotRequired[bool]
     outcome: WorkerOutcome
-
-
-class WorkerResult(_WorkerResult, total=False):
-    body: str
-    exception: WorkerException
-    function: str
-    given_back: bool
-    needs_undo: bool
-    retry_after_ms: int
+    retry_after_ms: NotRequired[int]
 
 
 class WorkerStop(TypedDict):
@@ -981,48 +836,36 @@ class WorkerStop(TypedDict):
     reason: WorkerStopReason
 
 
-class _LockHeld(TypedDict):
+class LockHeld(TypedDict):
+    expires_in_ms: NotRequired[int]
     holders: list[LockHolder]
     name: str
     place: int
 
 
-class LockHeld(_LockHeld, total=False):
-    expires_in_ms: int
-
-
-class _AuditPage(TypedDict):
+class AuditPage(TypedDict):
     entries: list[AuditEntry]
+    next: NotRequired[str]
 
 
-class AuditPage(_AuditPage, total=False):
-    next: str
-
-
-class _UnguardedSession(TypedDict):
+class UnguardedSession(TypedDict):
     begin: list[str]
+    bound: NotRequired[BoundSession]
     decide: list[str]
     guard: list[str]
     prepare: list[str]
 
 
-class UnguardedSession(_UnguardedSession, total=False):
-    bound: BoundSession
-
-
 EventCheck = StreamCheck | QueryCheck
 
 
-class _ItemsView(TypedDict):
+class ItemsView(TypedDict):
     applied: int
     count: int
     done: int
     failed: int
+    failures: NotRequired[list[FailedItem]]
     not_done: int
-
-
-class ItemsView(_ItemsView, total=False):
-    failures: list[FailedItem]
 
 
 class EventPage(TypedDict):
@@ -1030,59 +873,46 @@ class EventPage(TypedDict):
     next: int
 
 
-class _StreamPage(TypedDict):
+class StreamPage(TypedDict):
     events: list[StoredEvent]
+    next: NotRequired[int]
     stream: StreamState
 
 
-class StreamPage(_StreamPage, total=False):
-    next: int
-
-
-class _TakenEvent(TypedDict):
+class TakenEvent(TypedDict):
     event: StoredEvent
     key: str
+    tries: NotRequired[int]
 
 
-class TakenEvent(_TakenEvent, total=False):
-    tries: int
-
-
-class _FlowRun(TypedDict):
+class FlowRun(TypedDict):
+    action: NotRequired[FlowAction]
     correlationid: str
     events: list[FlowEvent]
     expected: list[FlowExpected]
     flow: str
     left_out: int
+    loop: NotRequired[list[str]]
     started_at_ms: int
     state: FlowState
     updated_at_ms: int
     was_overdue: bool
 
 
-class FlowRun(_FlowRun, total=False):
-    action: FlowAction
-    loop: list[str]
-
-
-class _FlowRunList(TypedDict):
+class FlowRunList(TypedDict):
+    next: NotRequired[str]
     runs: list[FlowRunSummary]
 
 
-class FlowRunList(_FlowRunList, total=False):
-    next: str
-
-
-_GroupSettingsKeywords = TypedDict("_GroupSettingsKeywords", {"from": GroupStart}, total=False)
-
-
-class GroupSettings(_GroupSettingsKeywords, total=False):
-    key: GroupKey
-    prefix: str
-    retry: GroupRetry
-    stop_loops: bool
-    tags: list[str]
-    types: list[str]
+GroupSettings = TypedDict("GroupSettings", {
+    "from": GroupStart,
+    "key": GroupKey,
+    "prefix": str,
+    "retry": GroupRetry,
+    "stop_loops": bool,
+    "tags": list[str],
+    "types": list[str],
+}, total=False)
 
 
 class Erase(TypedDict, total=False):
@@ -1107,18 +937,15 @@ class CallObject(TypedDict, total=False):
     sql: list[Statement]
 
 
-class _CallView(TypedDict):
+class CallView(TypedDict):
+    body: NotRequired[Any]
     call: str
+    headers: NotRequired[list[str]]
+    missing: NotRequired[str]
+    responses: NotRequired[Responses]
+    sent: NotRequired[SentCall]
+    sql: NotRequired[list[str]]
     verb: str
-
-
-class CallView(_CallView, total=False):
-    body: Any
-    headers: list[str]
-    missing: str
-    responses: Responses
-    sent: SentCall
-    sql: list[str]
 
 
 class Defaults(TypedDict, total=False):
@@ -1130,87 +957,69 @@ class Defaults(TypedDict, total=False):
     undo_retry: Retry
 
 
-class _Poll(TypedDict):
+class Poll(TypedDict):
+    call: NotRequired[str]
+    every: NotRequired[str]
+    every_ms: NotRequired[int]
     responses: Responses
+    within: NotRequired[str]
+    within_ms: NotRequired[int]
 
 
-class Poll(_Poll, total=False):
-    call: str
-    every: str
-    every_ms: int
-    within: str
-    within_ms: int
-
-
-class _LeasedWork(TypedDict):
+class LeasedWork(TypedDict):
     deadline: int
+    is_decide_sent: NotRequired[bool]
     secret: str
+    sessions: NotRequired[list[SessionBranch]]
 
 
-class LeasedWork(_LeasedWork, total=False):
-    is_decide_sent: bool
-    sessions: list[SessionBranch]
-
-
-class _TransactionLine(TypedDict):
+class TransactionLine(TypedDict):
     changed_at_ms: int
     gid: str
+    labels: NotRequired[dict[str, str]]
+    queued: NotRequired[QueuedRun]
     resources: list[str]
+    restarted: NotRequired[bool]
+    saga: NotRequired[str]
     state: State
+    steps: NotRequired[list[CurrentStep]]
+    stuck: NotRequired[bool]
+    stuck_at: NotRequired[list[StuckAt]]
+    waiting: NotRequired[list[Waiting]]
 
 
-class TransactionLine(_TransactionLine, total=False):
-    labels: dict[str, str]
-    queued: QueuedRun
-    restarted: bool
-    saga: str
-    steps: list[CurrentStep]
-    stuck: bool
-    stuck_at: list[StuckAt]
-    waiting: list[Waiting]
-
-
-class _WorkerPoll(TypedDict):
+class WorkerPoll(TypedDict):
+    capacity: NotRequired[int]
+    results: NotRequired[list[WorkerResult]]
+    running: NotRequired[list[str]]
+    sagas: NotRequired[list[str]]
+    silent_ms: NotRequired[int]
+    stopping: NotRequired[bool]
+    take: NotRequired[int]
+    take_by_step: NotRequired[dict[str, int]]
+    wait_ms: NotRequired[int]
+    wants_other_leases: NotRequired[bool]
     worker: str
 
 
-class WorkerPoll(_WorkerPoll, total=False):
-    capacity: int
-    results: list[WorkerResult]
-    running: list[str]
-    sagas: list[str]
-    silent_ms: int
-    stopping: bool
-    take: int
-    take_by_step: dict[str, int]
-    wait_ms: int
-    wants_other_leases: bool
-
-
-class _WorkerOrders(TypedDict):
+class WorkerOrders(TypedDict):
     calls: list[WorkerCall]
     lease_ms: int
+    other_leases: NotRequired[list[str]]
     send_again: list[str]
     stop: list[WorkerStop]
+    takes_function_names: NotRequired[bool]
+    takes_given_back: NotRequired[bool]
+    takes_retry_after: NotRequired[bool]
 
 
-class WorkerOrders(_WorkerOrders, total=False):
-    other_leases: list[str]
-    takes_function_names: bool
-    takes_given_back: bool
-    takes_retry_after: bool
-
-
-class _SessionTemplate(TypedDict):
+class SessionTemplate(TypedDict):
+    decide: NotRequired[list[str]]
+    decide_alone: NotRequired[list[str]]
     letter: str
+    quick_begin: NotRequired[list[str]]
     session: Session
-
-
-class SessionTemplate(_SessionTemplate, total=False):
-    decide: list[str]
-    decide_alone: list[str]
-    quick_begin: list[str]
-    unguarded: UnguardedSession
+    unguarded: NotRequired[UnguardedSession]
 
 
 class AppendEvents(TypedDict, total=False):
@@ -1220,72 +1029,62 @@ class AppendEvents(TypedDict, total=False):
     fence: Fence
 
 
-class _TakenEvents(TypedDict):
+class TakenEvents(TypedDict):
     events: list[TakenEvent]
+    lease: NotRequired[str]
+    lease_ms: NotRequired[int]
 
 
-class TakenEvents(_TakenEvents, total=False):
-    lease: str
-    lease_ms: int
-
-
-class _FlowDefinition(TypedDict):
+class FlowDefinition(TypedDict):
+    compensated: NotRequired[list[str]]
+    completed: NotRequired[list[str]]
+    description: NotRequired[str]
+    expect: NotRequired[dict[str, FlowExpectation]]
     flow: str
+    on_overdue: NotRequired[OnOverdue]
     start: str
-
-
-class FlowDefinition(_FlowDefinition, total=False):
-    compensated: list[str]
-    completed: list[str]
-    description: str
-    expect: dict[str, FlowExpectation]
-    on_overdue: OnOverdue
 
 
 Call = str | CallObject
 
 
-class _BranchView(TypedDict):
-    id: str
-    name: str
-    resource: str
-    state: BranchState
-
-
-_BranchViewKeywords = TypedDict("_BranchViewKeywords", {"if": str}, total=False)
-
-
-class BranchView(_BranchView, _BranchViewKeywords, total=False):
-    accept: str
-    after: list[str]
-    attempts: int
-    calls: list[CallView]
-    cure: str
-    failed_rule: str
-    for_each: str
-    items: ItemsView
-    joined_by: str
-    kind: BranchKind
-    last_answer: str
-    last_status: int
-    next_attempt_at_ms: int
-    no_return: bool
-    not_called: str
-    on_refusal: OnRefusal
-    output: Any
-    output_json: str
-    refusal: AbortReason
-    require: str
-    session: bool
-    signal: str
-    signals: list[str]
-    skipped: Skipped
-    wait: bool
-    waiting: Waiting
-    waits_for: str
-    warning: str
-    when: When
-    without_output: WithoutOutput
+BranchView = TypedDict("BranchView", {
+    "accept": NotRequired[str],
+    "after": NotRequired[list[str]],
+    "attempts": NotRequired[int],
+    "calls": NotRequired[list[CallView]],
+    "cure": NotRequired[str],
+    "failed_rule": NotRequired[str],
+    "for_each": NotRequired[str],
+    "id": str,
+    "if": NotRequired[str],
+    "items": NotRequired[ItemsView],
+    "joined_by": NotRequired[str],
+    "kind": NotRequired[BranchKind],
+    "last_answer": NotRequired[str],
+    "last_status": NotRequired[int],
+    "name": str,
+    "next_attempt_at_ms": NotRequired[int],
+    "no_return": NotRequired[bool],
+    "not_called": NotRequired[str],
+    "on_refusal": NotRequired[OnRefusal],
+    "output": NotRequired[Any],
+    "output_json": NotRequired[str],
+    "refusal": NotRequired[AbortReason],
+    "require": NotRequired[str],
+    "resource": str,
+    "session": NotRequired[bool],
+    "signal": NotRequired[str],
+    "signals": NotRequired[list[str]],
+    "skipped": NotRequired[Skipped],
+    "state": BranchState,
+    "wait": NotRequired[bool],
+    "waiting": NotRequired[Waiting],
+    "waits_for": NotRequired[str],
+    "warning": NotRequired[str],
+    "when": NotRequired[When],
+    "without_output": NotRequired[WithoutOutput],
+})
 
 
 class AbortTransaction(TypedDict, total=False):
@@ -1308,41 +1107,32 @@ class OpenLeased(TypedDict):
     owner: str
 
 
-class _TransactionPage(TypedDict):
+class TransactionPage(TypedDict):
+    next: NotRequired[str]
+    recheck: NotRequired[str]
     transactions: list[TransactionLine]
+    unchecked: NotRequired[list[str]]
 
 
-class TransactionPage(_TransactionPage, total=False):
-    next: str
-    recheck: str
-    unchecked: list[str]
-
-
-class _SessionLease(TypedDict):
+class SessionLease(TypedDict):
     deadline_ms: int
     first_number: int
     gid_prefix: str
     last_number: int
     secret: str
     sessions: dict[str, SessionTemplate]
+    unavailable: NotRequired[list[str]]
     usable_ms: int
 
 
-class SessionLease(_SessionLease, total=False):
-    unavailable: list[str]
-
-
-class _Flow(TypedDict):
+class Flow(TypedDict):
     behind: int
     definition: FlowDefinition
     name: str
     open: OpenRuns
+    trouble: NotRequired[str]
     updated_at_ms: int
-
-
-class Flow(_Flow, total=False):
-    trouble: str
-    warnings: list[SagaFinding]
+    warnings: NotRequired[list[SagaFinding]]
 
 
 class Ask(TypedDict):
@@ -1350,98 +1140,92 @@ class Ask(TypedDict):
     resource: str
 
 
-class _Branch(TypedDict):
-    name: str
+Branch = TypedDict("Branch", {
+    "absent_is_undone": NotRequired[bool],
+    "accept": NotRequired[str],
+    "after": NotRequired[list[str]],
+    "at_once": NotRequired[int],
+    "cancel": NotRequired[Call],
+    "checks": NotRequired[list[EventCheck]],
+    "compensation": NotRequired[Compensation],
+    "confirm": NotRequired[Call],
+    "delay": NotRequired[str],
+    "delay_ms": NotRequired[int],
+    "do": NotRequired[Call],
+    "events": NotRequired[list[NewEvent]],
+    "expect": NotRequired[Expect],
+    "fence": NotRequired[Fence],
+    "for_each": NotRequired[str],
+    "id": NotRequired[str],
+    "if": NotRequired[str],
+    "isolation": NotRequired[Isolation],
+    "keys": NotRequired[list[ShardOp]],
+    "kind": NotRequired[WrittenKind],
+    "limit": NotRequired[StepLimit],
+    "lock_timeout": NotRequired[str],
+    "lock_timeout_ms": NotRequired[int],
+    "message": NotRequired[Message],
+    "name": str,
+    "no_return": NotRequired[bool],
+    "on_exhausted": NotRequired[OnExhausted],
+    "on_refusal": NotRequired[OnRefusal],
+    "on_timeout": NotRequired[OnTimeout],
+    "order_key": NotRequired[str],
+    "poll": NotRequired[Poll],
+    "read": NotRequired[ReadEvents],
+    "reply_within": NotRequired[str],
+    "reply_within_ms": NotRequired[int],
+    "require": NotRequired[Require],
+    "resource": NotRequired[str],
+    "responses": NotRequired[Responses],
+    "retry": NotRequired[Retry],
+    "signal": NotRequired[str],
+    "signals": NotRequired[list[str]],
+    "sql": NotRequired[list[Statement]],
+    "statement_timeout": NotRequired[str],
+    "statement_timeout_ms": NotRequired[int],
+    "try": NotRequired[Call],
+    "undo": NotRequired[Call],
+    "undo_retry": NotRequired[Retry],
+    "until": NotRequired[str],
+    "unused": NotRequired[Unused],
+    "when": NotRequired[When],
+    "within": NotRequired[str],
+    "within_ms": NotRequired[int],
+    "without_output": NotRequired[WithoutOutput],
+})
 
 
-_BranchKeywords = TypedDict("_BranchKeywords", {"if": str, "try": Call}, total=False)
-
-
-class Branch(_Branch, _BranchKeywords, total=False):
-    absent_is_undone: bool
-    accept: str
-    after: list[str]
-    at_once: int
-    cancel: Call
-    checks: list[EventCheck]
-    compensation: Compensation
-    confirm: Call
-    delay: str
-    delay_ms: int
-    do: Call
-    events: list[NewEvent]
-    expect: Expect
-    fence: Fence
-    for_each: str
-    id: str
-    isolation: Isolation
-    keys: list[ShardOp]
-    kind: WrittenKind
-    limit: StepLimit
-    lock_timeout: str
-    lock_timeout_ms: int
-    message: Message
-    no_return: bool
-    on_exhausted: OnExhausted
-    on_refusal: OnRefusal
-    on_timeout: OnTimeout
-    order_key: str
-    poll: Poll
-    read: ReadEvents
-    reply_within: str
-    reply_within_ms: int
-    require: Require
-    resource: str
-    responses: Responses
-    retry: Retry
-    signal: str
-    signals: list[str]
-    sql: list[Statement]
-    statement_timeout: str
-    statement_timeout_ms: int
-    undo: Call
-    undo_retry: Retry
-    until: str
-    unused: Unused
-    when: When
-    within: str
-    within_ms: int
-    without_output: WithoutOutput
-
-
-class _Transaction(TypedDict):
+class Transaction(TypedDict):
+    asking: NotRequired[Asking]
+    branches: NotRequired[list[BranchView]]
+    deadline_at_ms: NotRequired[int]
+    decide: NotRequired[Decide]
+    decided_at_ms: NotRequired[int]
+    erased: NotRequired[bool]
     gid: str
+    input: NotRequired[Any]
+    join: NotRequired[Ticket]
+    joinable: NotRequired[bool]
+    labels: NotRequired[dict[str, str]]
+    later_try: NotRequired[str]
+    locks: NotRequired[list[str]]
     outcome: Outcome
+    parent: NotRequired[str]
+    past_no_return: NotRequired[bool]
+    queued: NotRequired[QueuedRun]
+    reason: NotRequired[AbortReason]
+    restart_of: NotRequired[str]
+    restarted_as: NotRequired[str]
+    results: NotRequired[dict[str, list[ResultSet]]]
+    saga: NotRequired[str]
+    sessions: NotRequired[dict[str, Session]]
     state: State
-
-
-class Transaction(_Transaction, total=False):
-    asking: Asking
-    branches: list[BranchView]
-    deadline_at_ms: int
-    decide: Decide
-    decided_at_ms: int
-    erased: bool
-    input: Any
-    join: Ticket
-    joinable: bool
-    labels: dict[str, str]
-    later_try: str
-    locks: list[str]
-    parent: str
-    past_no_return: bool
-    queued: QueuedRun
-    reason: AbortReason
-    restart_of: str
-    restarted_as: str
-    results: dict[str, list[ResultSet]]
-    saga: str
-    sessions: dict[str, Session]
-    step_failures: list[StepFailure]
-    stuck: bool
-    timeline: list[TimelineEntry]
-    trace_id: str
-    waiting: list[Waiting]
+    step_failures: NotRequired[list[StepFailure]]
+    stuck: NotRequired[bool]
+    timeline: NotRequired[list[TimelineEntry]]
+    trace_id: NotRequired[str]
+    waiting: NotRequired[list[Waiting]]
 
 
 class FlowList(TypedDict):
@@ -1472,53 +1256,44 @@ class BeginTransaction(TypedDict, total=False):
     wait: Wait
 
 
-class _SagaDefinition(TypedDict):
+class SagaDefinition(TypedDict):
     branches: list[Branch]
+    deadline: NotRequired[str]
+    deadline_ms: NotRequired[int]
+    defaults: NotRequired[Defaults]
+    description: NotRequired[str]
+    edition: NotRequired[int]
+    input: NotRequired[Any]
+    isolation: NotRequired[TransactionIsolation]
+    labels: NotRequired[dict[str, str]]
+    lock_wait: NotRequired[str]
+    lock_wait_ms: NotRequired[int]
+    locks: NotRequired[list[str]]
     name: str
+    queue: NotRequired[QueueOptions]
+    timeout: NotRequired[str]
+    timeout_ms: NotRequired[int]
     version: int
 
 
-class SagaDefinition(_SagaDefinition, total=False):
-    deadline: str
-    deadline_ms: int
-    defaults: Defaults
-    description: str
-    edition: int
-    input: Any
-    isolation: TransactionIsolation
-    labels: dict[str, str]
-    lock_wait: str
-    lock_wait_ms: int
-    locks: list[str]
-    queue: QueueOptions
-    timeout: str
-    timeout_ms: int
-
-
-class _Problem(TypedDict):
+class Problem(TypedDict):
+    branch: NotRequired[str]
     code: str
+    cure: NotRequired[str]
     detail: str
+    differs: NotRequired[list[str]]
+    failed_checks: NotRequired[list[FailedCheck]]
+    field_errors: NotRequired[list[FieldError]]
+    lock: NotRequired[LockHeld]
+    prefixes: NotRequired[list[str]]
+    retryable: NotRequired[bool]
     status: int
     title: str
+    transaction: NotRequired[Transaction]
     type: str
 
 
-class Problem(_Problem, total=False):
-    branch: str
-    cure: str
-    differs: list[str]
-    failed_checks: list[FailedCheck]
-    field_errors: list[FieldError]
-    lock: LockHeld
-    prefixes: list[str]
-    retryable: bool
-    transaction: Transaction
-
-
-class _Saga(TypedDict):
+class Saga(TypedDict):
     applied_at_ms: int
     definition: SagaDefinition
-
-
-class Saga(_Saga, total=False):
-    findings: list[SagaFinding]
+    findings: NotRequired[list[SagaFinding]]

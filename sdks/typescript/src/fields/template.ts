@@ -33,11 +33,10 @@ export class Template {
     return named.map(({ text }) => text.slice(2, -2).trim());
   }
 
-  /** The text that is sent to the node. `encode` writes the inserted values for their place. */
-  source(encode?: (value: string) => string): string;
-  /** The same, for a format whose escapes depend on the text before a value. */
-  // eslint-disable-next-line @typescript-eslint/unified-signatures -- the first one is released
-  source(encode?: (value: string, before: string) => string): string;
+  /**
+   * The text that is sent to the node. `encode` writes the inserted values for their place. It
+   * also gets the text before a value, on which a format's escapes may depend.
+   */
   source(encode: (value: string, before: string) => string = String): string {
     let [source, literal] = ["", ""];
     // The text so far, without its expressions.

@@ -6,7 +6,7 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Literal, TypeVar, Unpack, cast
+from typing import Any, Literal, Unpack, cast
 
 from .. import outcome, wire
 from .._blocks.called_service import Called
@@ -43,8 +43,6 @@ from ..worker import AsyncWorker, Options
 from . import waiting_runs
 from .erasure import Erasure, erase_runs
 from .run_list import RunList
-
-T = TypeVar("T")
 
 
 class AsyncHandfast(AsyncClient):
@@ -89,7 +87,7 @@ class AsyncHandfast(AsyncClient):
         run = Leasable(self._leases, self._link, gid, traceparent, sessions, **fields)
         return AsyncTransaction(run)
 
-    async def retry(
+    async def retry[T](
         self,
         gid: str,
         work: Callable[[AsyncTransaction], Awaitable[T]],

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -110,7 +109,3 @@ def _command(headers: list[tuple[str, str]]) -> tuple[Call | None, str | None]:
 def _text(fields: Mapping[str, Any], name: str) -> str | None:
     value = fields.get(name)
     return value if isinstance(value, str) and value else None
-
-
-# Pickles from earlier versions look for these classes under this name.
-sys.modules["handfast._incoming"] = sys.modules[__name__]

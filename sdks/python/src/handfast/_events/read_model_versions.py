@@ -8,7 +8,6 @@ same; after a crash, that is done again.
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Any, NamedTuple
@@ -164,7 +163,3 @@ class Versions:
         words = {"name": self.name, "version": self.version, **words}
         texts = PROJECTION[db.dialect][statement]
         return (await db.run([text.format(**words) for text in texts])).rows
-
-
-# Pickles from earlier versions look for these classes under this name.
-sys.modules["handfast._versions"] = sys.modules[__name__]

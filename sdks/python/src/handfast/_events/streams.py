@@ -5,12 +5,11 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import logging
-import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import Any, Generic, NamedTuple, Protocol, TypeVar, cast
+from typing import Any, NamedTuple, Protocol, cast
 
 from .. import _types, json, wire
 from .._io import Backoff
@@ -27,9 +26,6 @@ _EPOCH = datetime.fromtimestamp(0, UTC)
 class Decider(Protocol):
     def decide(self, command: Any, /) -> Iterable[Any]: ...
     def evolve(self, event: Any, /) -> object: ...
-
-
-S = TypeVar("S", bound=Decider)
 
 
 @dataclass(frozen=True)
@@ -124,7 +120,7 @@ class Codec:
 
 
 @dataclass
-class Loaded(Generic[S]):
+class Loaded[S: Decider]:
     """The state of a stream, with the version, position and time of its last event, or 0."""
 
     stream: str
@@ -171,7 +167,7 @@ class Loaded(Generic[S]):
 
 
 @dataclass(frozen=True)
-class Executed(Generic[S]):
+class Executed[S: Decider]:
     """A command that is done. If it is `repeated`, the states are the present ones."""
 
     states: dict[str, S]
@@ -180,7 +176,7 @@ class Executed(Generic[S]):
     repeated: bool
 
 
-class Streams(Generic[S]):
+class Streams[S: Decider]:
     def __init__(
         self, link: Link, state: type[S], codec: Codec, snapshots: Snapshots | None
     ) -> None:
@@ -342,7 +338,3 @@ def _is_race(error: BadRequest) -> bool:
     failed = error.problem.get("failed_checks", [])
     is_closed = any(stream.get("closed") for check in failed if (stream := check.get("stream")))
     return error.code == "events_conflict" and not is_closed
-
-
-# Pickles from earlier versions look for these classes under this name.
-sys.modules["handfast._decider"] = sys.modules[__name__]

@@ -10,9 +10,9 @@ def refusal_in(error: BaseException) -> Refused | None:
     """The first refusal of a group, as `asyncio.TaskGroup` raises it, that has only refusals."""
     if isinstance(error, Refused):
         return error
-    if not _is_group(error):
+    if not isinstance(error, BaseExceptionGroup):
         return None
-    refusals = [*map(refusal_in, getattr(error, "exceptions", [None]))]
+    refusals = [*map(refusal_in, error.exceptions)]
     return None if None in refusals else refusals[0]
 
 
@@ -20,11 +20,7 @@ def retry_later_in(error: BaseException) -> RetryLater | None:
     """The longest wait of a group that has only `RetryLater`."""
     if isinstance(error, RetryLater):
         return error
-    if not _is_group(error):
+    if not isinstance(error, BaseExceptionGroup):
         return None
-    found = [*map(retry_later_in, getattr(error, "exceptions", [None]))]
+    found = [*map(retry_later_in, error.exceptions)]
     return None if None in found else max(filter(None, found), key=lambda one: one.after)
-
-
-def _is_group(error: BaseException) -> bool:
-    return any(kind.__name__ == "BaseExceptionGroup" for kind in type(error).__mro__)

@@ -6,14 +6,12 @@ import functools
 import inspect
 from annotationlib import Format
 from collections.abc import Callable
-from typing import Any, Protocol, TypeVar, overload
+from typing import Any, Protocol, overload
 
 from .. import wire
 from .._fields.keywords import check_undo_of_wait
 from .functions import Source
 from .options import Duration, check_choice, with_timeout
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 class _Saga(Protocol):
@@ -43,9 +41,9 @@ class Wait:
         self._saga, self._branch = saga, branch
 
     @overload
-    def undo(self, work: F, /) -> F: ...
+    def undo[F: Callable[..., Any]](self, work: F, /) -> F: ...
     @overload
-    def undo(
+    def undo[F: Callable[..., Any]](
         self,
         /,
         *,
@@ -53,7 +51,7 @@ class Wait:
         database: Any = None,
         isolation: wire.Isolation | None = None,
     ) -> Callable[[F], F]: ...
-    def undo(self, work: F | None = None, /, **options: Any) -> Any:
+    def undo[F: Callable[..., Any]](self, work: F | None = None, /, **options: Any) -> Any:
         """Declares the function that gets each signal which the run will not use, once for each id.
 
         It takes the signal's data under the wait's name, and no other output. Like a function after
@@ -63,7 +61,7 @@ class Wait:
             return functools.partial(self._declare, **options)
         return self._declare(work, **options)
 
-    def _declare(
+    def _declare[F: Callable[..., Any]](
         self,
         work: F,
         *,

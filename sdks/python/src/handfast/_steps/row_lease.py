@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractContextManager
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from .._call import Call
 from .._db.connection import adapt, finish, is_async_source, release
@@ -23,8 +23,6 @@ from .._db.driver_errors import is_conflict
 from .._io import Backoff
 from ..barrier import _claim, _Row, _write
 from .spare_connections import lease_transaction
-
-T = TypeVar("T")
 
 _log = logging.getLogger("handfast")
 
@@ -107,7 +105,7 @@ class RowLease:
             watched, reads = lease_in(row), reads + 1
             await self.sleep(_READ_SECONDS)
 
-    async def update(self, change: Callable[[_Row], T], *, must_succeed: bool = True) -> T:
+    async def update[T](self, change: Callable[[_Row], T], *, must_succeed: bool = True) -> T:
         """Retries after a conflict, or after any error if it `must_succeed`."""
         backoff = Backoff(0.02, 0.5, _RETRY_SECONDS)
         while True:
@@ -118,7 +116,7 @@ class RowLease:
                     raise
             await self.sleep(backoff.pause())
 
-    async def _update_once(self, change: Callable[[_Row], T]) -> T:
+    async def _update_once[T](self, change: Callable[[_Row], T]) -> T:
         try:
             with self._scope():
                 async with lease_transaction(self._source) as connection:

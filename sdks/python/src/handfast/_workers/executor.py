@@ -9,7 +9,7 @@ import logging
 import queue
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from .._db.connection import finish, is_async_source, release
 from .._serving.abandoned_threads import Threads
@@ -17,8 +17,6 @@ from . import results
 from .attempt import Attempt
 from .functions import Functions
 from .results import Result
-
-T = TypeVar("T")
 
 
 def start_thread(work: Callable[[], object], *, ignores_breakpoints: bool = False) -> None:
@@ -65,7 +63,7 @@ class Executor:
         for source in self._functions.barrier_sources:
             self.run(source, self._functions.install_barrier(source))
 
-    def run(self, source: Any, flow: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, source: Any, flow: Coroutine[Any, Any, T]) -> T:
         """Runs the worker's own statements where their database can be used, and waits for them."""
         if is_async_source(source):
             assert self._loop

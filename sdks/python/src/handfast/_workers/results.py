@@ -117,8 +117,8 @@ def _with_causes(error: BaseException) -> list[BaseException]:
 
 
 def _cause(error: BaseException) -> BaseException | None:
-    if any(kind.__name__ == "BaseExceptionGroup" for kind in type(error).__mro__):
-        first: BaseException = getattr(error, "exceptions", [error])[0]
+    if isinstance(error, BaseExceptionGroup):
+        first: BaseException = error.exceptions[0]
         return first
     if error.__cause__ is not None or error.__suppress_context__:
         return error.__cause__

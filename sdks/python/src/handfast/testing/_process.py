@@ -7,9 +7,7 @@ import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class Process(subprocess.Popen[bytes]):
@@ -39,7 +37,7 @@ class Process(subprocess.Popen[bytes]):
         """What it has written so far."""
         return self._log.read_bytes()[self._log_start :].decode(errors="replace")
 
-    def wait_until(
+    def wait_until[T](
         self, is_ready: Callable[[], T | None], *, timeout: float = 120, interval: float = 0.05
     ) -> T:
         """Returns the first true result. Raises `RuntimeError` if it ends first, or on timeout."""

@@ -13,9 +13,4 @@ import org.jspecify.annotations.Nullable;
  *     that runs the wait's undo, or shows the signal to an operator
  */
 public record Receipt(
-    String gid, String branch, String status, boolean differs, @Nullable String unusedAs) {
-  /** A receipt for a signal that the run uses, or for a cancellation. */
-  public Receipt(String gid, String branch, String status, boolean differs) {
-    this(gid, branch, status, differs, null);
-  }
-}
+    String gid, String branch, String status, boolean differs, @Nullable String unusedAs) {}

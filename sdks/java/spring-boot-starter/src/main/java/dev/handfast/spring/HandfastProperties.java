@@ -10,7 +10,6 @@ import java.util.stream.Stream;
 import org.jspecify.annotations.NullMarked;
 import org.jspecify.annotations.Nullable;
 import org.springframework.boot.context.properties.ConfigurationProperties;
-import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 
 /**
@@ -65,8 +64,7 @@ public record HandfastProperties(
 
   private static final Pattern PLACEHOLDER = Pattern.compile("^\\$\\{.*}$|\\$\\{[\\w.-]+}");
 
-  /** Takes all properties, and refuses an unresolved placeholder or an unknown edition. */
-  @ConstructorBinding
+  /** Refuses an unresolved placeholder or an unknown edition. */
   public HandfastProperties {
     // A token is no key here: a node refuses a wrong one, and a node without tokens needs none.
     requireResolved("token-file", tokenFile);
@@ -75,207 +73,6 @@ public record HandfastProperties(
     if (edition != null) {
       Edition.check(edition);
     }
-  }
-
-  /** Leaves {@code edition} unset. */
-  public HandfastProperties(
-      boolean enabled,
-      @Nullable String url,
-      @Nullable String token,
-      @Nullable String tokenFile,
-      Map<String, String> resources,
-      List<String> ignoredDataSources,
-      Join join,
-      @Nullable String signingSecret,
-      @Nullable String oldSigningSecret,
-      List<String> installTables,
-      List<String> localFirst,
-      String rootPath,
-      Worker worker,
-      @Nullable List<String> tenantVariables,
-      Idempotency idempotency,
-      boolean transactionManager,
-      boolean startWithoutNode,
-      boolean failFast) {
-    this(
-        enabled,
-        url,
-        token,
-        tokenFile,
-        resources,
-        ignoredDataSources,
-        join,
-        signingSecret,
-        oldSigningSecret,
-        installTables,
-        localFirst,
-        rootPath,
-        worker,
-        tenantVariables,
-        idempotency,
-        transactionManager,
-        startWithoutNode,
-        failFast,
-        null);
-  }
-
-  /** Also leaves {@code transactionManager} on, and the client's two options off. */
-  public HandfastProperties(
-      boolean enabled,
-      @Nullable String url,
-      @Nullable String token,
-      @Nullable String tokenFile,
-      Map<String, String> resources,
-      List<String> ignoredDataSources,
-      Join join,
-      @Nullable String signingSecret,
-      @Nullable String oldSigningSecret,
-      List<String> installTables,
-      List<String> localFirst,
-      String rootPath,
-      Worker worker,
-      @Nullable List<String> tenantVariables,
-      Idempotency idempotency) {
-    this(
-        enabled,
-        url,
-        token,
-        tokenFile,
-        resources,
-        ignoredDataSources,
-        join,
-        signingSecret,
-        oldSigningSecret,
-        installTables,
-        localFirst,
-        rootPath,
-        worker,
-        tenantVariables,
-        idempotency,
-        true,
-        false,
-        false);
-  }
-
-  /** Also leaves {@code idempotency} off. */
-  public HandfastProperties(
-      boolean enabled,
-      @Nullable String url,
-      @Nullable String token,
-      @Nullable String tokenFile,
-      Map<String, String> resources,
-      List<String> ignoredDataSources,
-      Join join,
-      @Nullable String signingSecret,
-      @Nullable String oldSigningSecret,
-      List<String> installTables,
-      List<String> localFirst,
-      String rootPath,
-      Worker worker,
-      @Nullable List<String> tenantVariables) {
-    this(
-        enabled,
-        url,
-        token,
-        tokenFile,
-        resources,
-        ignoredDataSources,
-        join,
-        signingSecret,
-        oldSigningSecret,
-        installTables,
-        localFirst,
-        rootPath,
-        worker,
-        tenantVariables,
-        new Idempotency(null, List.of()));
-  }
-
-  /** Also leaves {@code tenantVariables} unset. */
-  public HandfastProperties(
-      boolean enabled,
-      @Nullable String url,
-      @Nullable String token,
-      @Nullable String tokenFile,
-      Map<String, String> resources,
-      List<String> ignoredDataSources,
-      Join join,
-      @Nullable String signingSecret,
-      @Nullable String oldSigningSecret,
-      List<String> installTables,
-      List<String> localFirst,
-      String rootPath,
-      Worker worker) {
-    this(
-        enabled,
-        url,
-        token,
-        tokenFile,
-        resources,
-        ignoredDataSources,
-        join,
-        signingSecret,
-        oldSigningSecret,
-        installTables,
-        localFirst,
-        rootPath,
-        worker,
-        null);
-  }
-
-  /** Also leaves {@code rootPath} and {@code worker} at their defaults. */
-  public HandfastProperties(
-      boolean enabled,
-      @Nullable String url,
-      @Nullable String token,
-      @Nullable String tokenFile,
-      Map<String, String> resources,
-      List<String> ignoredDataSources,
-      Join join,
-      @Nullable String signingSecret,
-      @Nullable String oldSigningSecret,
-      List<String> installTables,
-      List<String> localFirst) {
-    this(
-        enabled,
-        url,
-        token,
-        tokenFile,
-        resources,
-        ignoredDataSources,
-        join,
-        signingSecret,
-        oldSigningSecret,
-        installTables,
-        localFirst,
-        "",
-        new Worker(true, dev.handfast.saga.Worker.DEFAULT_CONCURRENCY, null));
-  }
-
-  /** Also leaves {@code localFirst} empty. */
-  public HandfastProperties(
-      boolean enabled,
-      @Nullable String url,
-      @Nullable String token,
-      @Nullable String tokenFile,
-      Map<String, String> resources,
-      List<String> ignoredDataSources,
-      Join join,
-      @Nullable String signingSecret,
-      @Nullable String oldSigningSecret,
-      List<String> installTables) {
-    this(
-        enabled,
-        url,
-        token,
-        tokenFile,
-        resources,
-        ignoredDataSources,
-        join,
-        signingSecret,
-        oldSigningSecret,
-        installTables,
-        List.of());
   }
 
   /**
@@ -289,13 +86,7 @@ public record HandfastProperties(
       @DefaultValue List<URI> services,
       @DefaultValue List<String> paths,
       @DefaultValue List<String> optionalPaths) {
-    /** Leaves {@code optionalPaths} empty. */
-    public Join(List<URI> services, List<String> paths) {
-      this(services, paths, List.of());
-    }
-
     /** Refuses Spring's patterns, which a servlet container takes literally, so nothing joins. */
-    @ConstructorBinding
     public Join {
       for (String path : Stream.concat(paths.stream(), optionalPaths.stream()).toList()) {
         String literal = path.replaceFirst("^\\*\\.|/\\*$", "");
@@ -325,35 +116,7 @@ public record HandfastProperties(
       @Nullable Duration grace,
       @Nullable String healthAddress,
       @Nullable Duration removeBarrierRowsAfter,
-      @DefaultValue("false") boolean keepBarrierRows) {
-    /** Takes all properties. */
-    @ConstructorBinding
-    public Worker {}
-
-    /** Leaves {@code keepBarrierRows} off. */
-    public Worker(
-        boolean enabled,
-        int concurrency,
-        @Nullable Duration grace,
-        @Nullable String healthAddress,
-        @Nullable Duration removeBarrierRowsAfter) {
-      this(enabled, concurrency, grace, healthAddress, removeBarrierRowsAfter, false);
-    }
-
-    /** Leaves {@code removeBarrierRowsAfter} unset. */
-    public Worker(
-        boolean enabled,
-        int concurrency,
-        @Nullable Duration grace,
-        @Nullable String healthAddress) {
-      this(enabled, concurrency, grace, healthAddress, null);
-    }
-
-    /** Leaves {@code healthAddress} unset too. */
-    public Worker(boolean enabled, int concurrency, @Nullable Duration grace) {
-      this(enabled, concurrency, grace, null);
-    }
-  }
+      @DefaultValue("false") boolean keepBarrierRows) {}
 
   /**
    * The filter for the header Idempotency-Key.

@@ -84,9 +84,9 @@ final class Router {
   }
 
   /**
-   * Returns the DataSource that connects to a target. After a change of the key, version 0.3 wrote
-   * to the new target, and Spring's own managers write to the old one, so that is refused. A
-   * reader's router may take turns among replicas.
+   * Returns the DataSource that connects to a target. A change of the key is refused, because the
+   * program expects the new target, while Spring's own managers write to the old one. A reader's
+   * router may take turns among replicas.
    */
   DataSource poolFor(DataSource target, boolean isReadOnly) {
     if (isDirect && (isLazy || isReadOnly || !choosesOtherThan(target))) {

@@ -26,8 +26,8 @@ import org.hibernate.type.Type;
 import org.springframework.transaction.IllegalTransactionStateException;
 
 /**
- * A session that is used in a transaction without joining it. Version 0.3 saved its changes, and
- * Spring's own manager drops them. A program may rely on either, so the commit is refused.
+ * A session that is used in a transaction without joining it. Spring's own manager drops its
+ * changes without an error, so the commit is refused.
  */
 final class UnjoinedSession implements CompletionListener {
   private static final ThreadLocal<List<UnjoinedSession>> WATCHED =

@@ -17,7 +17,7 @@ import org.springframework.transaction.IllegalTransactionStateException;
 
 /**
  * Refuses a change of a {@link CustomWrapper}'s key between a method's begin and its first
- * statement. Spring's own managers use the old key, and version 0.3 used the new one.
+ * statement. Spring's own managers use the old key, but a late connection would use the new one.
  *
  * <p>To connect at the begin would make the database a participant of methods that never use it.
  */
