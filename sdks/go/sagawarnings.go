@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"handfast/internal/frozen"
+	"handfast/internal/guesses"
 	"handfast/internal/wire"
 )
 
@@ -55,7 +55,7 @@ func (d *declaration) hasUnclearNullTest(step string) bool {
 	unclear := slices.DeleteFunc(slices.Clone(d.conditions()), func(condition string) bool {
 		return strings.Contains(condition, "ran("+nameInCondition(step)+")")
 	})
-	return isFunction && served.output.mayBeNil() && frozen.TestsForNull(unclear, step)
+	return isFunction && served.output.mayBeNil() && guesses.TestsForNull(unclear, step)
 }
 
 var identifier = regexp.MustCompile(`^[A-Za-z_]\w*$`)

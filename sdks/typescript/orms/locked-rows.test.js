@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { after, before, describe, test } from "node:test";
 
-import { LockedRows } from "../dist/src/frozen/index.js";
+import { LockedRows } from "../dist/src/guesses/index.js";
 import { because, gate, onEachDatabase, openPrisma, openTypeorm } from "./support.js";
 
 const withoutContext = AsyncLocalStorage.snapshot();

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"handfast/internal/frozen"
+	"handfast/internal/guesses"
 	"handfast/internal/wire"
 )
 
@@ -70,7 +70,7 @@ func withDefaults[T any](tree any, value *T, root string) (_ any, made defaultPa
 	if len(made.nearNow) == 0 {
 		return whole, made
 	}
-	if later, err := read[T](frozen.YearsLater(tree)); err == nil {
+	if later, err := read[T](guesses.YearsLater(tree)); err == nil {
 		made = defaultPaths{}
 		whole = completed(tree, first, second, treeOf(later), root, &made)
 	}
@@ -126,8 +126,8 @@ func completed(given, first, second, later any, path string, made *defaultPaths)
 		made.differing = append(made.differing, path)
 		return first
 	}
-	followsInput := later != nil && !frozen.HasTimeNearNow(later)
-	if isUnset(given) && frozen.HasTimeNearNow(first) && !followsInput {
+	followsInput := later != nil && !guesses.HasTimeNearNow(later)
+	if isUnset(given) && guesses.HasTimeNearNow(first) && !followsInput {
 		made.nearNow = append(made.nearNow, path)
 		return first
 	}

@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"slices"
 
-	"handfast/internal/frozen"
+	"handfast/internal/guesses"
 	"handfast/internal/jsontypes"
 )
 
@@ -21,7 +21,7 @@ func OmittedLists(t reflect.Type, path string, lists []string) (paths []string) 
 	for name, field := range layoutOf(t).members {
 		inner := path + "." + name
 		if field.Type.Kind() == reflect.Slice {
-			if isOmittedIfEmpty(field) && frozen.NamesList(wholePaths(lists, inner), inner) {
+			if isOmittedIfEmpty(field) && guesses.NamesList(wholePaths(lists, inner), inner) {
 				paths = append(paths, inner)
 			}
 		} else if len(wholePaths(lists, inner)) > 0 {

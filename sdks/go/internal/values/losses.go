@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"handfast/internal/frozen"
+	"handfast/internal/guesses"
 	"handfast/internal/jsontypes"
 )
 
@@ -42,7 +42,7 @@ func (c comparison) differences(given, got reflect.Value, path string) []string 
 	if same, isKnown := sameByMethod(given, got); isKnown {
 		return pathUnless(same, path)
 	}
-	if writesItself(t) && frozen.IsLibrary(t) {
+	if writesItself(t) && guesses.IsLibrary(t) {
 		return nil
 	} else if readsItself(t) && !c.isExact {
 		c.isCleaned = !writesItself(t)
@@ -79,7 +79,7 @@ func pathUnless(isSame bool, path string) []string {
 func (c comparison) inFields(given, got reflect.Value, path string) (paths []string) {
 	for field := range given.Type().Fields() {
 		tag := jsontypes.FieldOf(field)
-		if tag.Role == jsontypes.Ignored && frozen.MayBeLeftOut(given.Type(), field) {
+		if tag.Role == jsontypes.Ignored && guesses.MayBeLeftOut(given.Type(), field) {
 			continue
 		}
 		inner, at := path+"."+tag.Name, field.Index[0]

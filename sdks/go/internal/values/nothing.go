@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"regexp"
 
-	"handfast/internal/frozen"
+	"handfast/internal/guesses"
 )
 
 // The output of another SDK's function that has returned nothing, if a condition asks whether its
@@ -27,5 +27,5 @@ func IsNothing(output any, name string, conditions []string) bool {
 	if value.Kind() == reflect.Map {
 		return true
 	}
-	return frozen.TestsForNull(conditions, name)
+	return guesses.TestsForNull(conditions, name)
 }

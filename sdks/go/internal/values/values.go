@@ -12,7 +12,7 @@ import (
 	"reflect"
 	"strconv"
 
-	"handfast/internal/frozen"
+	"handfast/internal/guesses"
 	"handfast/internal/wire"
 )
 
@@ -127,7 +127,7 @@ func objectWithEmptyLists(value reflect.Value, tree object, path string, lists [
 		if item, isWritten := tree[name]; isWritten {
 			result[name] = withEmptyLists(part, item, inner, lists)
 		} else if part.Kind() == reflect.Slice && part.Len() == 0 &&
-			frozen.NamesList(lists, inner) {
+			guesses.NamesList(lists, inner) {
 			result[name] = []any{}
 		}
 	}

@@ -14,7 +14,7 @@ from werkzeug.exceptions import HTTPException, RequestEntityTooLarge
 from ._blocks.late_work import LateWork
 from ._frameworks import retry_later, streamed_body
 from ._frameworks.joined_request import respond
-from ._frozen.results import has_error_status
+from ._guesses.results import has_error_status
 from ._http import Request, Response, declared_length, of_wsgi
 from ._io import block
 from ._local.watch import Misuse

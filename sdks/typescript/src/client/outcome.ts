@@ -3,7 +3,7 @@
 import { Backoff } from "../link/backoff.js";
 import { AbortedError, PausedError, ProblemError, UnknownError, messageOf } from "../errors.js";
 import { parseJson } from "../json.js";
-import { unmarked } from "../frozen/index.js";
+import { unmarked } from "../guesses/index.js";
 import { waitSignal } from "../workers/step-signal.js";
 import { type Call, type CallOptions, type Transport, escape } from "../link/transport.js";
 import type * as wire from "../wire.js";

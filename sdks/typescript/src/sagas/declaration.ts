@@ -3,7 +3,7 @@
 import { ISOLATION_LEVELS, type IsolationLevel, type Pool } from "../database.js";
 import { EDITION, checkEdition } from "../edition.js";
 import { msOf } from "../fields/durations.js";
-import { outputForNothing } from "../frozen/index.js";
+import { outputForNothing } from "../guesses/index.js";
 import { misspeltField } from "../fields/keywords.js";
 import { warn } from "../log.js";
 import { exactBranch } from "../request.js";

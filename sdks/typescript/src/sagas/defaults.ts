@@ -1,6 +1,6 @@
 /** The defaults of a library's schema. Those that vary are made once for each run. */
 
-import { FROM_CLOCK, hasCurrentDate, markClockDefaults } from "../frozen/index.js";
+import { FROM_CLOCK, hasCurrentDate, markClockDefaults } from "../guesses/index.js";
 import { stringifyJson } from "../json.js";
 import { type Schema, type StandardSchema, describe, isStandard, parse } from "./schema.js";
 import { type Path, differences, isTree, partAt, withPart } from "./trees.js";

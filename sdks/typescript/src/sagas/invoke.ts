@@ -7,7 +7,7 @@ import { runJoined } from "../handlers/joined-work.js";
 import { type ServiceCall, plainKeyOf, readTrace, uuidKeyOf } from "../call.js";
 import { type Connection, type Pool, transaction } from "../database.js";
 import { UsageError } from "../errors.js";
-import { unmarked } from "../frozen/index.js";
+import { unmarked } from "../guesses/index.js";
 import { asParent } from "../parent.js";
 import { Block, type Ending } from "../session/block.js";
 import { targetOf } from "../session/joinable.js";

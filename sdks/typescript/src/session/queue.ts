@@ -1,6 +1,6 @@
 /** The order of the statements on a shared connection. */
 
-import type { LockedRows } from "../frozen/index.js";
+import type { LockedRows } from "../guesses/index.js";
 import type { Savepoint, Sender } from "./savepoints.js";
 import type { Statement } from "./split.js";
 

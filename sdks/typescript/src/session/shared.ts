@@ -15,7 +15,7 @@ import {
   ROLLED_BACK,
   type Send,
 } from "./drivers/driver.js";
-import { LockedRows } from "../frozen/index.js";
+import { LockedRows } from "../guesses/index.js";
 import { JobQueue } from "./queue.js";
 import { type Savepoint, Savepoints, type Sender } from "./savepoints.js";
 import { type Scope, currentScope } from "./scope.js";

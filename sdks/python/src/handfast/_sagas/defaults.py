@@ -7,7 +7,7 @@ from functools import reduce
 from typing import Any
 
 from .. import _models, _types
-from .._frozen.clock import is_near_now
+from .._guesses.clock import is_near_now
 from . import losses
 
 Path = tuple[str | int, ...]

@@ -15,7 +15,7 @@ from typing import Any
 from .. import _types, json
 from .._call import Call
 from .._db.connection import resolved
-from .._frozen import nothing
+from .._guesses import nothing
 from .._local.watch import Misuse
 from ..barrier import LATER, Refused
 from ..errors import RetryLater

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from .._frozen import nothing
+from .._guesses import nothing
 
 _FIELD = "handfast.lost"
 

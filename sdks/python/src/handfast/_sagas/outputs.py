@@ -9,7 +9,7 @@ from decimal import Decimal
 from typing import Any, NamedTuple
 
 from .. import _models, _types, json
-from .._frozen import nothing, results
+from .._guesses import nothing, results
 from .._local.watch import Misuse
 from ..barrier import LATER
 from . import losses, lossless, secret_values, values

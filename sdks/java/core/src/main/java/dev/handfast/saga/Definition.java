@@ -5,7 +5,7 @@ import dev.handfast.internal.Edition;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.Timings;
 import dev.handfast.internal.Wire;
-import dev.handfast.internal.frozen.Nothing;
+import dev.handfast.internal.guesses.Nothing;
 import dev.handfast.service.CallHook;
 import dev.handfast.service.Database;
 import dev.handfast.service.ErrorDescriber;

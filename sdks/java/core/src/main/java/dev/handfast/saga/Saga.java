@@ -17,7 +17,7 @@ import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Wire;
-import dev.handfast.internal.frozen.DroppedResult;
+import dev.handfast.internal.guesses.DroppedResult;
 import dev.handfast.service.Database;
 import java.time.Duration;
 import java.util.ArrayList;

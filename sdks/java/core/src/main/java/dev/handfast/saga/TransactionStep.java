@@ -5,7 +5,7 @@ import dev.handfast.OnExhausted;
 import dev.handfast.StepLimit;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.Settled;
-import dev.handfast.internal.frozen.DroppedResult;
+import dev.handfast.internal.guesses.DroppedResult;
 import dev.handfast.service.Database;
 import dev.handfast.service.ServiceCall;
 import java.io.Serializable;

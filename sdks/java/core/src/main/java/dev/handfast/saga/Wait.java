@@ -3,7 +3,7 @@ package dev.handfast.saga;
 import dev.handfast.Branch;
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Internals;
-import dev.handfast.internal.frozen.DroppedResult;
+import dev.handfast.internal.guesses.DroppedResult;
 import dev.handfast.service.Database;
 import java.io.Serializable;
 import java.sql.Connection;

@@ -2,7 +2,7 @@ package dev.handfast.spring;
 
 import static org.springframework.aop.support.AopUtils.invokeJoinpointUsingReflection;
 
-import dev.handfast.internal.frozen.Reads;
+import dev.handfast.internal.guesses.Reads;
 import dev.handfast.internal.jdbc.Dialect;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Method;

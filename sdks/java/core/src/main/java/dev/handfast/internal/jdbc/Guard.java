@@ -1,7 +1,7 @@
 package dev.handfast.internal.jdbc;
 
-import dev.handfast.internal.frozen.Reads;
-import dev.handfast.internal.frozen.StaleReads;
+import dev.handfast.internal.guesses.Reads;
+import dev.handfast.internal.guesses.StaleReads;
 import java.lang.reflect.Proxy;
 import java.sql.Array;
 import java.sql.Connection;

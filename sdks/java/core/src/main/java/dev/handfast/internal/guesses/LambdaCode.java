@@ -1,4 +1,4 @@
-package dev.handfast.internal.frozen;
+package dev.handfast.internal.guesses;
 
 import java.lang.classfile.Attributes;
 import java.lang.classfile.ClassFile;

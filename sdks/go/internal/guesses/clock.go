@@ -1,4 +1,4 @@
-package frozen
+package guesses
 
 import (
 	"encoding/json"

@@ -1,7 +1,7 @@
-package dev.handfast.internal.frozen;
+package dev.handfast.internal.guesses;
 
 import dev.handfast.internal.barrier.Outputs;
-import dev.handfast.internal.frozen.LambdaCode.MethodReference;
+import dev.handfast.internal.guesses.LambdaCode.MethodReference;
 import java.lang.invoke.MethodType;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;

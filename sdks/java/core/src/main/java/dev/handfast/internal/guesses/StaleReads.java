@@ -1,4 +1,4 @@
-package dev.handfast.internal.frozen;
+package dev.handfast.internal.guesses;
 
 import dev.handfast.internal.jdbc.BorrowedConnection;
 import dev.handfast.internal.jdbc.Dialect;

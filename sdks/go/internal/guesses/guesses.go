@@ -1,6 +1,7 @@
-// Package frozen has the guesses on which programs of version 0.4.0 rely. It gets no new case: a
-// new guess may only warn, because nobody can predict a result that depends on one.
-package frozen
+// Package guesses infers a program's intent from its types, its conditions and the clock. Stored
+// sagas rely on the results, so it gets no new case: a new guess may only warn, because nobody can
+// predict a result that depends on one.
+package guesses
 
 import (
 	"reflect"

@@ -1,6 +1,6 @@
 /**
- * Guesses from source text, SQL patterns and time, on which released programs rely. This module
- * gets no new case: give users a way to say what they mean, and name that way in a warning.
+ * Guesses from source text, SQL patterns and time, on which programs and stored sagas rely. This
+ * module gets no new case: give users a way to say what they mean, and name that way in a warning.
  */
 
 export { FROM_CLOCK, hasCurrentDate, markClockDefaults } from "./clock-defaults.js";
