@@ -49,7 +49,8 @@ use std::{ffi::OsString, path::Path, time::Duration};
 
 use handfast_client::Handfast;
 use handfast_input::Limit;
-use handfast_server::{config::Config, logging};
+use handfast_node::config::Config;
+use handfast_server::logging;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{

@@ -3,7 +3,6 @@
 mod args;
 mod cmd;
 mod exit;
-mod legacy;
 mod output;
 
 use std::{panic::AssertUnwindSafe, process::ExitCode};

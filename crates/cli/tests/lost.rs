@@ -243,6 +243,7 @@ async fn a_branch_is_not_declared_finished_while_its_database_is_only_away() {
         branch: "credit".into(),
         outcome: wire::Outcome::Committed,
         reason: "corrected".into(),
+        output: wire::RawJson::default(),
     };
     let shown = world.hf.resolve("done", &seen).await.unwrap();
     assert_eq!((shown.state, shown.stuck), (wire::State::Mixed, false));

@@ -117,10 +117,10 @@ fn how_much_happened_against_the_decision_is_told() {
 /// Nobody answered, and nobody knows that it was done.
 #[test]
 fn a_step_that_cannot_be_undone_is_told_as_that() {
-    let why = "it could not be called: `{{a.id}}` is missing";
+    let why = "`{{a.id}}` is missing";
     let step = |state: &str| {
         json!([{ "name": "a", "resource": "bank", "kind": "step", "id": "1", "state": state,
-            "last_answer": why }])
+            "last_answer": format!("it could not be called: {why}"), "not_called": why }])
     };
     let mut known = transaction("aborted", "aborting", step("stuck"));
     known["timeline"] = json!([{ "at_ms": 1, "position": 1, "what": "done", "branch": "a" }]);

@@ -77,7 +77,8 @@ fn tries_that_were_answered_the_same_are_told_once() {
     let mut whole = running();
     let tried = |at: u64, answer: &str| {
         json!({ "at_ms": at, "what": "asked", "branch": "pay",
-                "detail": format!("do, took {at} ms: {answer}") })
+                "detail": format!("do, took {at} ms: {answer}"),
+                "attempt": { "call": "do", "took_ms": at, "answer": answer } })
     };
     let tries = (1..=6).map(|at| tried(at * 1_000, "503"));
     whole["timeline"] = tries.chain([tried(7_000, "401"), tried(8_000, "401")]).collect();
@@ -209,7 +210,8 @@ fn what_is_stuck_is_listed_with_its_branch_and_last_answer() {
 fn an_undo_that_names_what_is_missing_is_not_offered_a_retry() {
     let branch = |name: &str, kind: &str| {
         json!({ "name": name, "resource": "r", "kind": kind, "id": "1", "state": "stuck",
-                "last_answer": "it could not be called: `{{book.id}}` is missing" })
+                "last_answer": "it could not be called: `{{book.id}}` is missing",
+                "not_called": "`{{book.id}}` is missing" })
     };
     let branches = json!([branch("a", "step"), branch("b", "prepare"), branch("c", "deliver")]);
     let (url, _asked) = node_says(vec![(200, transaction("aborted", "aborting", branches))]);

@@ -13,11 +13,7 @@ use crate::{
     },
     lock::{Locks, Node},
     transactions::strings::has_template,
-    wire::{
-        self, BeginTransaction, DetailedPage, Extended, Finding, Labels, ListFilter, Resource,
-        Selection, TransactionDetails, TransactionFilter, TransactionList, TransactionPage,
-        TransactionRequest, TransactionView,
-    },
+    wire::{self, BeginTransaction, Finding, Labels, ListFilter, Resource, TransactionPage},
 };
 
 /// The node's code for a gid that another request has.
@@ -121,7 +117,7 @@ impl Handfast {
     }
 
     /// The same client, which gives these labels to every transaction and saga that it begins.
-    /// Their texts are literal. [`list_runs`](Self::list_runs) finds transactions by them.
+    /// Their texts are literal. [`list`](Self::list) finds transactions by them.
     pub fn with_labels<N: Into<String>, T: Into<String>>(
         &self,
         labels: impl IntoIterator<Item = (N, T)>,
@@ -150,7 +146,7 @@ impl Handfast {
         Transaction::new(self.clone(), self.new_gid(), true)
     }
 
-    /// The current state of a transaction, with its branches and timeline.
+    /// The current state of a transaction, with its branches, timeline and labels.
     ///
     /// # Errors
     /// [`Error::NotFound`]: the node does not know the gid. The request may not have arrived yet,
@@ -160,53 +156,25 @@ impl Handfast {
         self.link.read(path_of(gid)).await
     }
 
-    /// As [`get`](Self::get), with all that the node knows: also the labels, the last failure of
-    /// each step, and the gids that a restart links to this one.
-    ///
-    /// # Errors
-    /// As [`get`](Self::get).
-    pub async fn view(&self, gid: &str) -> Result<TransactionView, Error> {
-        self.link.read(path_of(gid)).await
-    }
-
-    /// As [`view`](Self::view), in two parts.
-    ///
-    /// # Errors
-    /// As [`get`](Self::get).
-    pub async fn get_detailed(
-        &self,
-        gid: &str,
-    ) -> Result<Extended<wire::Transaction, TransactionDetails>, Error> {
-        self.link.read_extended(path_of(gid)).await
-    }
-
-    /// One page of transactions, the newest first.
+    /// One page of transactions, the newest first. A page may be short or empty, though it has a
+    /// `next`.
     ///
     /// # Errors
     /// The list could not be read.
     pub async fn list(&self, filter: &ListFilter) -> Result<TransactionPage, Error> {
-        self.link.read(list_path(&filter.clone().into())).await
-    }
-
-    /// As [`list`](Self::list), also by labels and by the time of the last change. Each line has
-    /// its labels and its current steps. A page may be short or empty, though it has a `next`.
-    ///
-    /// # Errors
-    /// The list could not be read.
-    pub async fn find(&self, filter: &TransactionFilter) -> Result<TransactionList, Error> {
         self.link.read(list_path(filter)).await
     }
 
-    /// All pages of [`find`](Self::find) as one. It has each transaction that fits the filter all
+    /// All pages of [`list`](Self::list) as one. It has each transaction that fits the filter all
     /// the time, also if that changes meanwhile.
     ///
     /// # Errors
     /// A page could not be read.
-    pub async fn find_all(&self, filter: &TransactionFilter) -> Result<TransactionList, Error> {
-        let (mut filter, mut all) = (filter.clone(), TransactionList::default());
+    pub async fn list_all(&self, filter: &ListFilter) -> Result<TransactionPage, Error> {
+        let (mut filter, mut all) = (filter.clone(), TransactionPage::default());
         let (mut listed, mut recheck) = (std::collections::HashSet::new(), None);
         loop {
-            let page = self.find(&filter).await?;
+            let page = self.list(&filter).await?;
             let lines = page.transactions.into_iter();
             all.transactions.extend(lines.filter(|line| listed.insert(line.gid.clone())));
             all.unchecked.extend(page.unchecked);
@@ -217,18 +185,6 @@ impl Handfast {
                 return Ok(all);
             }
         }
-    }
-
-    /// As [`find`](Self::find), with the filter and each line in two parts.
-    ///
-    /// # Errors
-    /// The list could not be read.
-    pub async fn list_runs(
-        &self,
-        filter: &ListFilter,
-        selection: &Selection,
-    ) -> Result<DetailedPage, Error> {
-        self.link.read(list_path(&selection.with(filter.clone()))).await
     }
 
     /// All resources, with their state as the node sees it.
@@ -285,10 +241,9 @@ impl Handfast {
         begin: &BeginTransaction,
         is_made: bool,
     ) -> Result<(String, Call), Error> {
-        let mut encoded = begin.clone();
-        self.link.strings.encode_transaction(&mut encoded)?;
-        let mut request = TransactionRequest::from(encoded);
-        request.labels = self.start_labels()?;
+        let mut request = begin.clone();
+        self.link.strings.encode_transaction(&mut request)?;
+        request.labels = self.start_labels(&begin.labels)?;
         let send = |gid| {
             let mut request = request.clone();
             request.gid = Some(gid);
@@ -299,14 +254,16 @@ impl Handfast {
         Ok(self.send_named(begin.gid.as_deref(), is_made, send).await)
     }
 
-    /// The labels that this handle gives to what it starts.
-    pub(crate) fn start_labels(&self) -> Result<Labels, Error> {
-        if let Some((name, _)) = self.link.labels.iter().find(|(_, text)| has_template(text)) {
+    /// The labels of a request, with those of this handle that it does not replace.
+    pub(crate) fn start_labels(&self, of_request: &Labels) -> Result<Labels, Error> {
+        let mut labels = self.link.labels.clone();
+        labels.extend(of_request.clone());
+        if let Some((name, _)) = labels.iter().find(|(_, text)| has_template(text)) {
             return Err(Error::Setup(format!(
                 "the label `{name}` is a template: give a text, or move it to a saga's definition"
             )));
         }
-        Ok(self.link.labels.clone())
+        Ok(labels)
     }
 
     /// Turns the answer to a call that may have changed a transaction into a result. It is an error
@@ -355,7 +312,7 @@ fn path_of(gid: &str) -> String {
     format!("/v1/transactions/{}", escape(gid))
 }
 
-fn list_path(filter: &TransactionFilter) -> String {
+fn list_path(filter: &ListFilter) -> String {
     let limit = filter.limit.map(|limit| limit.to_string());
     let since_ms = filter.since_ms.map(|at| at.to_string());
     let until_ms = filter.until_ms.map(|at| at.to_string());

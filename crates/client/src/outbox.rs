@@ -93,9 +93,7 @@ impl WithCommit<'_> {
         name: &str,
         data: &impl Serialize,
     ) -> Result<(), Error> {
-        let mut signal = Signal::default();
-        signal.gid = gid.into();
-        signal.name = name.into();
+        let mut signal = Signal { gid: gid.into(), name: name.into(), ..Default::default() };
         signal.data = check::json_of("the signal's data", data)?;
         insert(&mut *self.db, Request::Signal(signal)).await
     }
@@ -106,8 +104,7 @@ impl WithCommit<'_> {
     /// # Errors
     /// The cancellation is not in the table.
     pub async fn cancel(&mut self, gid: &str, reason: &str) -> Result<(), Error> {
-        let mut cancel = Cancel::default();
-        cancel.gid = gid.into();
+        let mut cancel = Cancel { gid: gid.into(), ..Default::default() };
         let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
         cancel.reason = (!reason.is_empty()).then(|| reason.into());
         insert(&mut *self.db, Request::Cancel(cancel)).await

@@ -27,7 +27,7 @@ pub use crate::{
     wire::{
         AppendEvents, Branch, Compensation, EventFilter, Expect, FlowRunFilter, FlowState,
         GroupSettings, Isolation, ListFilter, NewEvent, OnExhausted, ReleaseLocks, RunSaga,
-        Selection, StoredEvent, TakenEvent,
+        StoredEvent, TakenEvent,
     },
 };
 

@@ -99,7 +99,7 @@ async fn commands_carry_their_reason() {
     assert!(client.commit("t-1", "paid").await.unwrap().is_committed());
     client.retry("t-1", "it is back").await.unwrap();
     let outcome = wire::Outcome::Committed;
-    let resolve = Resolve { branch: "debit".into(), outcome, reason: "seen".into() };
+    let resolve = Resolve::new("debit", outcome, "seen");
     client.resolve("t-1", &resolve).await.unwrap();
     let heard = node.heard();
     assert_eq!(heard[0].line, "POST /v1/transactions/t-1:commit HTTP/1.1");

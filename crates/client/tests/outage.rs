@@ -70,7 +70,7 @@ async fn a_worker_stores_its_saga_and_polls_once_the_node_is_back() {
     let saga = booking().queue_concurrency(5);
     let worker = hf.worker().saga(&saga).start().await.unwrap();
 
-    let definition = json!(saga.full_definition().unwrap());
+    let definition = json!(saga.definition().unwrap());
     let stored = answer(200, json!({ "definition": definition, "applied_at_ms": 1 }));
     let steps = vec![no_calls(), answer(200, json!([])), stored, Step::Silence];
     let heard = node_at(&address, steps).await.hears(4).await;

@@ -231,10 +231,9 @@ async fn labels(hf: Handfast, run: RunSaga) -> Result<(), BoxError> {
     let started =
         hf.sagas().with_labels([("customer", "ann@example.test")]).start("booking", &run).await?;
 
-    let mut selection = Selection::default();
-    selection.label.push("customer=ann@example.test".into());
-    for line in hf.list_runs(&ListFilter::default(), &selection).await?.transactions {
-        let failures = hf.get_detailed(&line.base.gid).await?.extra.step_failures;
+    let label = vec!["customer=ann@example.test".into()];
+    for line in hf.list(&ListFilter { label, ..Default::default() }).await?.transactions {
+        let failures = hf.get(&line.gid).await?.step_failures;
     }
     Ok(())
 }

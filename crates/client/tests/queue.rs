@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use handfast_client::{
     Error,
-    wire::RunRequest,
+    wire::RunSaga,
     worker::{Context, Failure, Saga},
 };
 use serde_json::{Value, json};
@@ -22,21 +22,17 @@ pub fn booking() -> Saga<Value> {
 }
 
 #[test]
-fn a_queue_is_the_only_change_of_the_definition_and_is_never_dropped() {
+fn a_queue_is_the_only_change_of_the_definition() {
     let mut expected = json!(booking().definition().unwrap());
-    expected["edition"] = 2027.into();
-    assert_eq!(json!(booking().full_definition().unwrap()), expected);
-
     let queued = booking().queue_key("{{input.tenant}}").queue_concurrency(5);
     expected["queue"] = json!({ "key": "{{input.tenant}}", "concurrency": 5 });
-    assert_eq!(json!(queued.full_definition().unwrap()), expected);
-    assert!(matches!(queued.definition(), Err(Error::Setup(_))));
+    assert_eq!(json!(queued.definition().unwrap()), expected);
 }
 
 #[test]
 fn the_concurrency_of_a_queue_has_bounds() {
     for (runs, is_valid) in [(0, false), (1, true), (10_000, true), (10_001, false)] {
-        assert_eq!(booking().queue_concurrency(runs).full_definition().is_ok(), is_valid, "{runs}");
+        assert_eq!(booking().queue_concurrency(runs).definition().is_ok(), is_valid, "{runs}");
     }
 }
 
@@ -61,13 +57,12 @@ async fn a_delayed_run_is_awaited_through_its_queue() {
 #[tokio::test]
 async fn a_request_keeps_its_delay_and_its_labels_beside_those_of_the_client() {
     let node = Script::new(vec![answer(202, transaction("unknown", "running"))]).await;
-    let mut run = RunRequest::default();
-    run.gid = Some("t-1".into());
-    run.delay = Some("10m".into());
+    let mut run =
+        RunSaga { gid: Some("t-1".into()), delay: Some("10m".into()), ..Default::default() };
     run.labels.insert("by".into(), "bob".into());
     let sagas = node.client().sagas().with_labels([("by", "ann"), ("shop", "north")]);
 
-    let outcome = sagas.run_request("booking", &run, Duration::ZERO).await.unwrap();
+    let outcome = sagas.run("booking", &run, Duration::ZERO).await.unwrap();
     assert!(outcome.transaction().is_some());
     let labels = json!({ "by": "bob", "shop": "north" });
     assert_eq!(node.heard()[0].body, json!({ "gid": "t-1", "delay": "10m", "labels": labels }));

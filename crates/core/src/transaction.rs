@@ -87,14 +87,14 @@ pub use commands::{
     erase::ErasedRun,
     restart_saga::{NextTry, RestartRefusal},
 };
-pub use decide::conflict_retry::{Again, ConflictRetry};
+pub use decide::conflict_retry::ConflictRetry;
 pub use effects::{Answer, Effect};
 pub use finish::unused_signals::RecordedSignal;
 pub use inputs::{AckWhen, Begin, Branch, Index, Input, Timer};
 pub use state::{
     evicted::Evicted,
     failures::CallFailure,
-    history::{BranchHistory, Course, Skip, Wait, WaitsFor},
+    history::{BranchHistory, Skip, Wait, WaitsFor},
     items::{ItemEnd, ItemIndex, ItemState, Items},
     live::{Activity, Lead, Live, Progress},
     record_parts::{Case, CaseBranch, Decision, Reason, Tried, Voted},

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use handfast_client::{
     Handfast,
-    wire::{BranchState, BranchView, State, TransactionFilter, TransactionView},
+    wire::{BranchState, BranchView, ListFilter, State, Transaction},
 };
 use tokio::time::{Instant, sleep};
 
@@ -51,7 +51,7 @@ pub enum Error {
          functions return",
         .0.gid
     )]
-    StillWorking(Box<TransactionView>),
+    StillWorking(Box<Transaction>),
 }
 
 /// How runs can go on. The default is that of a run whose call is being made.
@@ -98,7 +98,7 @@ impl TestNode {
     ///
     /// # Errors
     /// The gid is unknown, or the run has not settled within a minute.
-    pub async fn settle(&self, gid: &str) -> Result<TransactionView, Error> {
+    pub async fn settle(&self, gid: &str) -> Result<Transaction, Error> {
         self.follow(gid, false).await
     }
 
@@ -107,19 +107,18 @@ impl TestNode {
     ///
     /// # Errors
     /// As [`settle`](Self::settle).
-    pub async fn fast_forward(&self, gid: &str) -> Result<TransactionView, Error> {
+    pub async fn fast_forward(&self, gid: &str) -> Result<Transaction, Error> {
         self.follow(gid, true).await
     }
 
-    async fn follow(&self, gid: &str, skips_waits: bool) -> Result<TransactionView, Error> {
+    async fn follow(&self, gid: &str, skips_waits: bool) -> Result<Transaction, Error> {
         let (hf, started) = (self.client(), Instant::now());
-        while self.reads_outbox && started.elapsed() < APPEAR_WITHIN && hf.view(gid).await.is_err()
-        {
+        while self.reads_outbox && started.elapsed() < APPEAR_WITHIN && hf.get(gid).await.is_err() {
             sleep(PAUSE_BETWEEN_READS).await;
         }
         loop {
             let now_ms = hf.advance_clock(Duration::ZERO).await?;
-            let run = hf.view(gid).await?;
+            let run = hf.get(gid).await?;
             if has_ended(&run) || needs_operator(&run) {
                 return Ok(run);
             }
@@ -147,11 +146,10 @@ impl TestNode {
 }
 
 async fn progress_of_all(hf: &Handfast, now_ms: u64) -> Result<Progress, Error> {
-    let mut filter = TransactionFilter::default();
-    filter.state = Some("open".into());
+    let filter = ListFilter { state: Some("open".into()), ..Default::default() };
     let mut all = None;
-    for line in hf.find_all(&filter).await?.transactions {
-        let progress = Progress::of(&hf.view(&line.gid).await?, now_ms);
+    for line in hf.list_all(&filter).await?.transactions {
+        let progress = Progress::of(&hf.get(&line.gid).await?, now_ms);
         all = Some(all.map_or(progress, |all| progress.and(all)));
     }
     Ok(all.unwrap_or_default())
@@ -160,7 +158,7 @@ async fn progress_of_all(hf: &Handfast, now_ms: u64) -> Result<Progress, Error> 
 impl Progress {
     const WAITING: Self = Self { next_timer_ms: None, is_waiting: true };
 
-    fn of(run: &TransactionView, now_ms: u64) -> Self {
+    fn of(run: &Transaction, now_ms: u64) -> Self {
         if needs_operator(run) {
             return Self::WAITING;
         }
@@ -194,10 +192,10 @@ impl Progress {
     }
 }
 
-fn has_ended(run: &TransactionView) -> bool {
+fn has_ended(run: &Transaction) -> bool {
     matches!(run.state, State::Committed | State::Aborted | State::Mixed)
 }
 
-fn needs_operator(run: &TransactionView) -> bool {
+fn needs_operator(run: &Transaction) -> bool {
     run.stuck || run.branches.iter().any(BranchView::is_paused)
 }

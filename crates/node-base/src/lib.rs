@@ -15,5 +15,3 @@ pub mod platform;
 
 #[doc(hidden)]
 pub mod template;
-
-mod released;

@@ -93,7 +93,7 @@ impl Problem {
 
     /// Adds the transaction as it is known.
     pub fn with(mut self, transaction: wire::Transaction) -> Self {
-        self.0.transaction = Some(Box::new(transaction));
+        self.0.transaction = Some(Box::new(wire::Transaction { erased: false, ..transaction }));
         self
     }
 
@@ -177,13 +177,14 @@ impl Problem {
             branch: reason.branch,
             retryable: reason.retryable,
             code: reason.code,
-            transaction: Some(Box::new(transaction)),
+            transaction: None,
             lock: None,
             differs: Vec::new(),
             failed_checks: Vec::new(),
             prefixes: Vec::new(),
             field_errors: Vec::new(),
         }))
+        .with(transaction)
     }
 }
 

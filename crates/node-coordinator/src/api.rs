@@ -47,7 +47,6 @@ use prometheus_client::registry::Registry;
 
 pub(crate) use self::{
     at_holder::{ChangeTransaction, ShowTransaction},
-    bulk::BulkOperation,
     cuts::ReadSnapshot,
     scoped::ScopedApi,
     sessions::AddedSession,
@@ -130,7 +129,7 @@ impl Api {
         &self,
         gid: &str,
         with_values: bool,
-    ) -> Result<wire::TransactionView, Rejected> {
+    ) -> Result<wire::Transaction, Rejected> {
         let detailed = |(saved, live): (Saved, Live)| {
             let mut shown = self.execution.shown(gid, &saved, &live)?;
             if let Some(known) = &saved.known {

@@ -15,7 +15,6 @@ mod leases;
 mod lifecycle;
 mod model;
 mod recovery;
-mod released;
 mod resources;
 mod role;
 mod runs;
@@ -39,7 +38,7 @@ use prometheus_client::{metrics::gauge::ConstGauge, registry::Registry};
 pub(crate) use self::model::view::details::brief_failures;
 #[doc(hidden)]
 pub use self::{
-    api::{bulk::BulkOperation, erase::PlannedErasure, scoped::ScopedApi},
+    api::{bulk::BulkCommand, erase::PlannedErasure, scoped::ScopedApi},
     model::{
         CallKind, Filling, NewOutput, Received, SERVICE_REFUSED,
         call_rules::{CallLimit, CallRules, SagaStep},
@@ -69,7 +68,6 @@ pub use self::{
         checks,
         requests::{Begin, Present, Rejected, WantedLocks},
     },
-    released::{BulkCommand, Scoped},
     resources::{brokers::check_broker, workers::protocol as workers},
     transactions::Transactions,
 };
@@ -186,17 +184,17 @@ impl Coordinator {
     /// the wait is over. A request with a known gid and the same content attaches to that
     /// transaction. The state `preparing` without any branch means that it may not have begun.
     pub async fn begin(&self, begin: Begin) -> Result<wire::Transaction, Rejected> {
-        self.0.api().submit_and_wait(begin, &Trace::default(), &|| {}).await.map(Into::into)
+        self.0.api().submit_and_wait(begin, &Trace::default(), &|| {}).await
     }
 
     /// The current state of a transaction, with its timeline.
     pub async fn transaction(&self, gid: &str) -> Result<wire::Transaction, Rejected> {
-        self.0.api().show(gid, false).await.map(Into::into)
+        self.0.api().show(gid, false).await
     }
 
     /// A page of transactions, newest first. `WrongState` means an invalid filter.
     pub async fn list(&self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Rejected> {
-        self.0.api().list_within(filter.into(), &Scope::ALL).await.map(Into::into)
+        self.0.api().list_within(filter, &Scope::ALL).await
     }
 
     /// The current state of a transaction with a plan.
@@ -223,8 +221,7 @@ impl Coordinator {
         rules: Option<Rules>,
         wait_ms: u64,
     ) -> Result<(bool, wire::Transaction), Rejected> {
-        let (is_added, view) = self.0.api().add(gid, branch, rules, wait_ms).await?;
-        Ok((is_added, view.into()))
+        self.0.api().add(gid, branch, rules, wait_ms).await
     }
 
     /// Sends a command to a transaction; `reason` and `by` are kept for the audit trail. Returns
@@ -236,7 +233,7 @@ impl Coordinator {
         (reason, by): (&str, &str),
         wait_ms: u64,
     ) -> Result<wire::Transaction, Rejected> {
-        self.0.api().command(gid, command, (reason, by), wait_ms).await.map(Into::into)
+        self.0.api().command(gid, command, (reason, by), wait_ms).await
     }
 
     /// What a command would do now, up to the calls that would leave. Nothing is changed.

@@ -1,7 +1,7 @@
 //! [`Transactions`], the public handle through which embedding programs run, inspect
 //! and command transactions. It takes and returns the types of the HTTP API, whereas
 //! [`Coordinator`] takes requests that are already checked. Most methods only forward to
-//! [`Scoped`], with a scope that allows everything.
+//! [`ScopedApi`], with a scope that allows everything.
 
 use std::sync::Arc;
 
@@ -20,13 +20,12 @@ use handfast_wire as wire;
 
 use super::{
     Coordinator,
-    api::{AddedSession, OperatorCommand, ScopedApi},
+    api::{AddedSession, OperatorCommand, ScopedApi, bulk::BulkCommand},
     lifecycle::ResourceChange,
     model::{
         Rejected, VersionedTable, bad_query,
         checks::{Rules, Trace, speaks},
     },
-    released::{BulkCommand, Scoped},
 };
 
 /// Runs and shows transactions, and gives them commands. Cheap to clone.
@@ -56,19 +55,13 @@ impl Transactions {
     }
 
     /// These transactions, for a token with this scope.
-    pub fn within<'a>(&'a self, scope: &'a Scope) -> Scoped<'a> {
-        Scoped::new(self.api_within(scope))
-    }
-
-    /// The handle that the server and the node's other features use, for a token with this scope.
-    #[doc(hidden)]
-    pub fn api_within<'a>(&'a self, scope: &'a Scope) -> ScopedApi<'a> {
+    pub fn within<'a>(&'a self, scope: &'a Scope) -> ScopedApi<'a> {
         ScopedApi::new(self.coordinator.0.api(), &self.rules, scope)
     }
 
     #[doc(hidden)]
     pub fn unscoped(&self) -> ScopedApi<'_> {
-        self.api_within(&Scope::ALL)
+        self.within(&Scope::ALL)
     }
 
     /// Runs a transaction. `trace` is the caller's trace context.
@@ -78,23 +71,23 @@ impl Transactions {
         trace: &Trace,
         permit: &dyn Permit,
     ) -> Result<wire::Transaction, Problem> {
-        self.within(&Scope::ALL).begin(wanted, trace, permit).await
+        self.unscoped().begin(wanted, trace, permit).await
     }
 
     /// A page of transactions, the newest first.
     pub async fn list(&self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Problem> {
-        self.within(&Scope::ALL).list(filter).await
+        self.unscoped().list(filter).await
     }
 
     /// The current state of a transaction, with its timeline.
     pub async fn show(&self, gid: &str) -> Result<wire::Transaction, Problem> {
-        self.within(&Scope::ALL).show(gid, false).await
+        self.unscoped().show(gid, false).await
     }
 
     /// As [`Transactions::show`], with the input and the calls as they are sent. These may be
     /// personal data, so they are for operators.
     pub async fn show_with_values(&self, gid: &str) -> Result<wire::Transaction, Problem> {
-        self.within(&Scope::ALL).show(gid, true).await
+        self.unscoped().show(gid, true).await
     }
 
     /// Adds a branch to an open transaction. Returns whether it was added, and the state of the
@@ -104,7 +97,7 @@ impl Transactions {
         gid: &str,
         branch: wire::Branch,
     ) -> Result<(bool, wire::Transaction), Problem> {
-        self.within(&Scope::ALL).add(gid, branch).await
+        self.unscoped().add(gid, branch, None).await
     }
 
     /// Adds a branch that the application prepares in its own connection, and returns the
@@ -118,14 +111,14 @@ impl Transactions {
         gid: &str,
         wanted: wire::SessionBranch,
     ) -> Result<AddedSession, Problem> {
-        self.within(&Scope::ALL).add_session(gid, wanted, &Unlimited).await
+        self.unscoped().add_session(gid, wanted, &Unlimited).await
     }
 
     /// To be called before a session is added to a transaction, or it is told to commit. If that
     /// may wait for a lock, the request gives its place to others: the holder needs one to end. The
     /// requests of a holder keep theirs, so that those who wait for it cannot keep it out.
     pub async fn make_room(&self, gid: &str, permit: &dyn Permit) -> Result<(), Problem> {
-        self.within(&Scope::ALL).make_room(gid, permit).await
+        self.unscoped().make_room(gid, permit).await
     }
 
     /// Commits a transaction that is held or open. `by` is kept for the audit trail.
@@ -135,7 +128,7 @@ impl Transactions {
         wanted: wire::CommitTransaction,
         by: &str,
     ) -> Result<wire::Transaction, Problem> {
-        self.within(&Scope::ALL).commit(gid, wanted, by).await
+        self.unscoped().commit(gid, wanted, by).await
     }
 
     /// Gives a transaction a command, and returns its state after that. `by` is kept for the audit
@@ -146,7 +139,7 @@ impl Transactions {
         command: OperatorCommand,
         by: &str,
     ) -> Result<wire::Transaction, Problem> {
-        self.within(&Scope::ALL).command(gid, command, by).await
+        self.unscoped().command(gid, command, by).await
     }
 
     /// What [`Transactions::command`] would do, or why it would be refused. Changes nothing.
@@ -156,12 +149,12 @@ impl Transactions {
         command: OperatorCommand,
         by: &str,
     ) -> Result<wire::DryRun, Problem> {
-        self.within(&Scope::ALL).dry_run(gid, command, by).await
+        self.unscoped().dry_run(gid, command, by).await
     }
 
     /// Gives a command to one page of transactions. The answer says which of them accepted it.
     pub async fn bulk(&self, command: BulkCommand, by: &str) -> Result<wire::BulkDone, Problem> {
-        self.within(&Scope::ALL).bulk(command, by).await
+        self.unscoped().bulk(command, by).await
     }
 
     /// Sends a signal to the wait that has its name. After `not_written` it may count: send it
@@ -172,7 +165,7 @@ impl Transactions {
         signal: wire::SendSignal,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
-        self.within(&Scope::ALL).signal(gid, signal, by).await
+        self.unscoped().signal(gid, signal, by).await
     }
 
     /// Reports how a call ended that a service has accepted. The step is given by its name or id.
@@ -183,7 +176,7 @@ impl Transactions {
         reply: wire::SendReply,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
-        self.within(&Scope::ALL).reply(gid, reply, by).await
+        self.unscoped().reply(gid, reply, by).await
     }
 
     /// Cancels a delayed delivery of which no call can have arrived. After `not_written` it may be
@@ -194,27 +187,27 @@ impl Transactions {
         cancel: wire::CancelDelivery,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
-        self.within(&Scope::ALL).cancel(gid, cancel, by).await
+        self.unscoped().cancel(gid, cancel, by).await
     }
 
     /// Takes a consistent cut, and keeps it until it is released or expires.
     pub async fn take_cut(&self, wanted: wire::TakeCut) -> Result<wire::Cut, Problem> {
-        self.within(&Scope::ALL).take_cut(wanted).await
+        self.unscoped().take_cut(wanted).await
     }
 
     /// Releases a cut, if it is still kept.
     pub async fn release_cut(&self, id: &str) -> Result<(), Problem> {
-        self.within(&Scope::ALL).release_cut(id).await
+        self.unscoped().release_cut(id).await
     }
 
     /// All resources. They are shown also while the node must not act.
     pub async fn resources(&self) -> Vec<wire::Resource> {
-        self.within(&Scope::ALL).resources().await
+        self.unscoped().resources().await
     }
 
     /// Checks a resource for problems that prevent it from taking part, or that could harm it.
     pub async fn check_resource(&self, name: &str) -> Result<Vec<wire::Finding>, Problem> {
-        self.within(&Scope::ALL).check_resource(name).await
+        self.unscoped().check_resource(name).await
     }
 
     /// Opens the resources of `config` that the node lacks, without connecting. Of the others only

@@ -10,7 +10,6 @@ pub mod lint;
 mod messages;
 pub(crate) mod outbox;
 mod pending_starts;
-mod released;
 mod replace;
 mod restart;
 #[doc(hidden)]
@@ -40,17 +39,13 @@ use handfast_wire as wire;
 pub(crate) use self::restart::{BeginTry, MarkRestarted, RestartRun};
 #[doc(hidden)]
 pub use self::start::Start;
-use self::store::StoredVersion;
+pub use self::store::{BYTES_MAX, NotDone, NotKept, Sagas, StoredVersion};
 pub(crate) use self::{
     copies::{ObeysCallRules, SagasChanged},
     counts::CountRuns,
     messages::Caused,
     pending_starts::CountStarts,
     start::{RunSaga, StartOrigin, StartRun},
-};
-pub use self::{
-    released::{StoredSaga, StoredSaga as Kept},
-    store::{BYTES_MAX, NotDone, NotKept, Sagas},
 };
 
 /// The maximum number of findings in a problem.
@@ -113,12 +108,11 @@ impl Definitions {
     ///
     /// # Errors
     /// It is not stored. After `not_written` or `bug_here`, it may be.
-    #[doc(hidden)]
-    pub async fn store(
+    pub async fn apply(
         &self,
         name: &str,
-        definition: wire::Definition,
-    ) -> Result<wire::StoredDefinition, Problem> {
+        definition: wire::SagaDefinition,
+    ) -> Result<wire::Saga, Problem> {
         self.ownership().check_confirmed().await?;
         if definition.name != name {
             let detail = format!("the path says {name:?}, the definition {:?}", definition.name);
@@ -147,7 +141,10 @@ impl Definitions {
     }
 
     /// Checks a definition and stores it. Also returns whether it has replaced another. Blocks.
-    fn keep(&self, definition: wire::Definition) -> Result<(Arc<StoredVersion>, bool), Problem> {
+    fn keep(
+        &self,
+        definition: wire::SagaDefinition,
+    ) -> Result<(Arc<StoredVersion>, bool), Problem> {
         let name = definition.name.clone();
         let store = |saga| {
             let kept = self.sagas.store(saga, self.marked_route.clone());
@@ -162,7 +159,7 @@ impl Definitions {
         {
             let has_other_limits =
                 self.sagas.with_limits(same).definition.defaults != definition.defaults;
-            let errors = handfast_saga::definition::validate(&definition);
+            let errors = handfast_saga::validate(&definition);
             if has_other_limits && !errors.is_empty() {
                 return Err(found(&codes::BAD_SAGA, &errors));
             }
@@ -172,7 +169,7 @@ impl Definitions {
         }
         lint::check_size(&definition)?;
         // These are all errors, or all warnings.
-        let mut findings = handfast_saga::definition::lint(&definition);
+        let mut findings = handfast_saga::lint(&definition);
         if findings.iter().any(|finding| finding.level == wire::FindingLevel::Error) {
             return Err(found(&codes::BAD_SAGA, &findings));
         }
@@ -194,7 +191,7 @@ impl Definitions {
             return Err(compare::version_taken(&version, &there.saga.definition));
         }
         let was_deleted = self.sagas.highest_deleted(&name) >= Some(definition.version);
-        let kept = store(wire::StoredDefinition::new(definition, findings, now_ms()))?;
+        let kept = store(wire::Saga::new(definition, findings, now_ms()))?;
         Ok((kept, there.is_some() || was_deleted))
     }
 
@@ -211,12 +208,7 @@ impl Definitions {
     ///
     /// # Errors
     /// There is none, or the node must not act.
-    #[doc(hidden)]
-    pub async fn stored(
-        &self,
-        name: &str,
-        version: Option<u32>,
-    ) -> Result<wire::StoredDefinition, Problem> {
+    pub async fn show(&self, name: &str, version: Option<u32>) -> Result<wire::Saga, Problem> {
         self.refresh().await?;
         self.ownership().check_confirmed().await?;
         Ok(self.sagas.with_limits(&*self.find(name, version)?))
@@ -226,8 +218,7 @@ impl Definitions {
     ///
     /// # Errors
     /// There is no such saga, or the node cannot look now.
-    #[doc(hidden)]
-    pub async fn count_runs(&self, name: &str) -> Result<wire::RunCounts, Problem> {
+    pub async fn runs(&self, name: &str) -> Result<wire::SagaRuns, Problem> {
         self.ownership().check_confirmed().await?;
         self.find(name, None)?;
         let kept = self.sagas.versions(name);

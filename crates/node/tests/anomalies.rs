@@ -3,11 +3,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use handfast_node::{
-    Config, Node,
-    context::Unlimited,
-    coordinator::{OperatorCommand, checks::Trace},
-};
+use handfast_node::sagas::Start;
+use handfast_node::{Config, Node, context::Unlimited, coordinator::OperatorCommand};
 use handfast_storage::Memory;
 use handfast_wire::{SagaDefinition, State, Transaction};
 use serde_json::json;
@@ -66,8 +63,7 @@ impl Shop {
     /// Runs a saga up to its wait, or to its end.
     async fn start(&self, saga: &str, id: u8) -> Transaction {
         let run = from(json!({"gid": id.to_string(), "input": {"id": id}, "wait": "none"}));
-        if let Err(problem) = self.node.sagas().run(saga, run, &Trace::default(), &Unlimited).await
-        {
+        if let Err(problem) = self.node.sagas().start(Start::new(saga, run), &Unlimited).await {
             assert!(problem.wire().transaction.is_some(), "{}", problem.line());
         }
         self.until(id, |run| !run.waiting.is_empty() || has_ended(run)).await

@@ -94,7 +94,7 @@ async fn branches_must_fit_their_resources() {
     let check = |resource: &str, kind: &str, mut branch: Value| {
         (branch["name"], branch["resource"]) = ("b".into(), resource.into());
         branch["kind"] = kind.into();
-        rules.begin(read(json!({"branches": [branch]})), &Trace::default(), 0)
+        rules.check_request(read(json!({"branches": [branch]})), &Trace::default(), 0)
     };
     let message = json!({"type": "T", "to": "t"});
     let plain = json!({"format": "plain", "to": "t"});

@@ -6,7 +6,8 @@
 
 use std::{fmt::Write as _, sync::Arc, time::Duration};
 
-use handfast_node::{Node, context::Unlimited, coordinator::checks::Trace};
+use handfast_node::sagas::Start;
+use handfast_node::{Node, context::Unlimited};
 use handfast_storage::{Collection, Memory, Storage};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -89,7 +90,7 @@ async fn definitions_and_fingerprints_are_those_of_the_release() {
         let checksum = u32::from_be_bytes(*digest.first_chunk().expect("it has 32 bytes"));
 
         let run = from(json!({"gid": name, "input": {"seat": "A1"}}));
-        node.sagas().run(&name, run, &Trace::default(), &Unlimited).await.expect("it begins");
+        node.sagas().start(Start::new(&name, run), &Unlimited).await.expect("it begins");
         let begun = node.transactions().coordinator().api().saga_of(&name).await;
         let (_, fingerprint) = begun.expect("it is read").expect("it is a run");
         writeln!(lines, "{seed} {checksum:08x} {fingerprint}").expect("it is a text");

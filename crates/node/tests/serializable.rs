@@ -9,6 +9,7 @@ mod waits;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use handfast_node::sagas::Start;
 use handfast_node::{
     Node,
     context::Unlimited,
@@ -193,9 +194,8 @@ async fn a_saga_can_be_serializable() {
     node.sagas().apply("open", from(saga)).await.unwrap();
 
     begin(&node, with(opening(10, false), json!({"hold": true}))).await;
-    let trace = Trace::default();
     let (run, ()) =
-        tokio::join!(node.sagas().run("open", from(json!({})), &trace, &Unlimited), async {
+        tokio::join!(node.sagas().start(Start::new("open", from(json!({}))), &Unlimited), async {
             until_waiting(&node, "a", 1).await;
             commit(&node, "open-10").await;
         });

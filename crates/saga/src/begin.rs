@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use handfast_wire::{
-    Branch, Definition, FindingLevel, SagaFinding, TransactionRequest,
+    BeginTransaction, Branch, FindingLevel, SagaDefinition, SagaFinding,
     template::{Name, unescape_braces},
 };
 use serde_json::{Map, Value, json};
@@ -24,11 +24,11 @@ use crate::{
 /// # Errors
 /// Why the input does not fit the schema.
 pub fn begin(
-    definition: &Definition,
+    definition: &SagaDefinition,
     schema: &Schema,
     gid: Option<String>,
     input: Option<Value>,
-) -> Result<TransactionRequest, Vec<SagaFinding>> {
+) -> Result<BeginTransaction, Vec<SagaFinding>> {
     let mut input = input.unwrap_or_else(|| Value::Object(Map::new()));
     schema.add_defaults(&mut input);
     begin_as_sent(definition, schema, gid, input)
@@ -39,11 +39,11 @@ pub fn begin(
 /// # Errors
 /// Why the input does not fit the schema.
 pub fn begin_as_sent(
-    definition: &Definition,
+    definition: &SagaDefinition,
     schema: &Schema,
     gid: Option<String>,
     input: Value,
-) -> Result<TransactionRequest, Vec<SagaFinding>> {
+) -> Result<BeginTransaction, Vec<SagaFinding>> {
     schema.check(&input)?;
     let bad = |why: String| vec![finding(FindingLevel::Error, "bad_input", None, why)];
     let branches = definition.branches.iter().map(|branch| {
@@ -52,18 +52,20 @@ pub fn begin_as_sent(
     let branches = branches.collect::<Result<_, _>>().map_err(|missing| vec![missing])?;
     let locks = definition.locks.iter().map(|lock| filled(lock, &input, gid.as_deref()));
     let locks = locks.collect::<Result<_, _>>().map_err(|why| bad(format!("`locks` {why}")))?;
-    let mut request = TransactionRequest::default();
-    request.gid = gid;
-    request.locks = locks;
-    request.lock_wait_ms = definition.lock_wait_ms;
-    request.lock_wait.clone_from(&definition.lock_wait);
-    request.isolation = definition.isolation;
-    request.timeout_ms = definition.timeout_ms;
-    request.timeout.clone_from(&definition.timeout);
-    request.deadline_ms = definition.deadline_ms;
-    request.deadline.clone_from(&definition.deadline);
-    request.input = Some(input);
-    request.branches = branches;
+    let mut request = BeginTransaction {
+        gid,
+        locks,
+        lock_wait_ms: definition.lock_wait_ms,
+        lock_wait: definition.lock_wait.clone(),
+        isolation: definition.isolation,
+        timeout_ms: definition.timeout_ms,
+        timeout: definition.timeout.clone(),
+        deadline_ms: definition.deadline_ms,
+        deadline: definition.deadline.clone(),
+        input: Some(input),
+        branches,
+        ..Default::default()
+    };
     durations::resolve(&mut request).map_err(|fault| bad(fault.detail))?;
     Ok(request)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use handfast_wire::{
-    Branch, BranchKind, Call, Definition, FindingLevel, SagaFinding, Statement, template::Name,
+    Branch, BranchKind, Call, FindingLevel, SagaDefinition, SagaFinding, Statement, template::Name,
 };
 
 use crate::{
@@ -22,7 +22,7 @@ const METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", RUN, START]
 
 /// Everything that prevents a definition from running, as errors. Only a node can check whether the
 /// resources are configured, and which branches they accept.
-pub fn validate(definition: &Definition) -> Vec<SagaFinding> {
+pub fn validate(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let defaults = definition.defaults.as_ref();
     let labels = &definition.labels;
     let definition = &match crate::expanded(definition) {
@@ -71,7 +71,7 @@ pub(crate) fn misplaced(fault: &Misplaced) -> SagaFinding {
     finding(FindingLevel::Error, code, fault.branch(), fault.to_string())
 }
 
-fn head(definition: &Definition) -> Vec<SagaFinding> {
+fn head(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let mut errors = Vec::new();
     let mut wrong = |code, why: String| errors.push(error(code, None, why));
     if !is_name(&definition.name, "._-") {
@@ -219,7 +219,7 @@ fn request_line(line: &str) -> Result<(), String> {
 }
 
 /// Checks that each value is known by the time it is used.
-fn names(definition: &Definition, order: &Order) -> Vec<SagaFinding> {
+fn names(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {
     let mut errors = Vec::new();
     for (index, branch) in definition.branches.iter().enumerate() {
         // What is wrong with the branch alone has been reported.

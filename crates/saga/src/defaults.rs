@@ -1,7 +1,7 @@
 //! The `defaults` of a definition.
 
 use handfast_wire::{
-    Branch, BranchKind, Defaults, Definition, Responses, Retry, TransactionRequest,
+    BeginTransaction, Branch, BranchKind, Defaults, Responses, Retry, SagaDefinition,
 };
 
 use crate::{
@@ -47,11 +47,11 @@ pub(crate) fn own_rules(branch: &mut Branch) -> &mut Responses {
 /// if all apply. They are part of the run's fingerprint, since an earlier release applied them.
 #[doc(hidden)]
 pub fn with_all_default_rules(
-    definition: &Definition,
-    request: &TransactionRequest,
-) -> Option<TransactionRequest> {
+    definition: &SagaDefinition,
+    request: &BeginTransaction,
+) -> Option<BeginTransaction> {
     let default = definition.defaults.as_ref()?.responses.as_ref()?;
-    let mut complete: Option<TransactionRequest> = None;
+    let mut complete: Option<BeginTransaction> = None;
     let branches = definition.branches.iter().enumerate();
     for (at, branch) in branches.filter(|(_, it)| !it.wait && calls_service(it)) {
         let own = own_rules(&mut branch.clone()).clone();
@@ -68,7 +68,7 @@ pub fn with_all_default_rules(
 ///
 /// # Errors
 /// A duration cannot be read.
-pub fn expanded(definition: &Definition) -> Result<Definition, Fault> {
+pub fn expanded(definition: &SagaDefinition) -> Result<SagaDefinition, Fault> {
     let mut expanded = definition.clone();
     expanded.defaults = None;
     for branch in &mut expanded.branches {

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use handfast_wire::{RawJson, RunRequest};
+use handfast_wire::{RawJson, RunSaga};
 use serde_json::{Number, value::RawValue};
 
 use crate::{Unreadable, parse::all_numbers};
@@ -21,7 +21,7 @@ pub fn written(json: &str) -> Option<RawJson> {
 ///
 /// # Errors
 /// The input is not JSON, or has a key twice.
-pub fn set_input(request: &mut RunRequest, input: &str) -> Result<(), Unreadable> {
+pub fn set_input(request: &mut RunSaga, input: &str) -> Result<(), Unreadable> {
     request.input = Some(crate::request(input)?);
     request.written = written(&format!(r#"{{"input":{input}}}"#));
     Ok(())

@@ -1,7 +1,7 @@
 //! Durations with units, such as `deadline: 10m`. They become their `_ms` fields before anything
 //! else looks at a request, so both forms are the same request.
 
-use handfast_wire::{Branch, Definition, TransactionRequest, duration_ms};
+use handfast_wire::{BeginTransaction, Branch, SagaDefinition, duration_ms};
 use serde_json::Value;
 
 use crate::{Fault, WAIT_MS_MAX, begin::filled, foresee, quoted, template::uses_at_begin};
@@ -72,7 +72,7 @@ pub fn resolve_branch(branch: &mut Branch, input: Option<&Value>) -> Result<(), 
 ///
 /// # Errors
 /// As for [`resolve_branch`]. The fault's branch is empty for a field of the request itself.
-pub fn resolve(request: &mut TransactionRequest) -> Result<(), Fault> {
+pub fn resolve(request: &mut BeginTransaction) -> Result<(), Fault> {
     let input = Some(request.input.as_ref().unwrap_or(&Value::Null));
     for field in [
         ("timeout", &mut request.timeout, &mut request.timeout_ms),
@@ -85,7 +85,7 @@ pub fn resolve(request: &mut TransactionRequest) -> Result<(), Fault> {
 }
 
 /// Converts all durations of a definition, to check it without an input.
-pub(crate) fn resolve_definition(definition: &mut Definition) -> Result<(), Fault> {
+pub(crate) fn resolve_definition(definition: &mut SagaDefinition) -> Result<(), Fault> {
     for (field, unknown_ms) in [
         (("timeout", &mut definition.timeout, &mut definition.timeout_ms), SOME_MS),
         (("deadline", &mut definition.deadline, &mut definition.deadline_ms), WAIT_MS_MAX),

@@ -4,7 +4,7 @@
 //! edition, and otherwise the gid and the branch's id. Later SDKs always write the edition, and
 //! take each key from the call. A step and its undo must get the same key from any of them.
 
-use handfast_wire::{Definition, FindingLevel, SagaFinding};
+use handfast_wire::{FindingLevel, SagaDefinition, SagaFinding};
 
 use crate::{finding, functions::has_functions};
 
@@ -21,12 +21,12 @@ pub enum KeySource {
 }
 
 /// Whether the runs of a version that is stored now have UUIDs as their keys.
-pub fn gets_uuid_keys(definition: &Definition) -> bool {
+pub fn gets_uuid_keys(definition: &SagaDefinition) -> bool {
     definition.edition.is_some() || !has_functions(definition)
 }
 
 /// Whether the program that has sent a definition can serve the stored one, whatever its edition.
-pub fn fits_stored(sent: &Definition, source: KeySource, stored: &Definition) -> bool {
+pub fn fits_stored(sent: &SagaDefinition, source: KeySource, stored: &SagaDefinition) -> bool {
     match sent.edition {
         edition if edition == stored.edition => true,
         Some(ONLY) => source == KeySource::Node || !has_functions(stored),
@@ -35,7 +35,7 @@ pub fn fits_stored(sent: &Definition, source: KeySource, stored: &Definition) ->
     }
 }
 
-pub(crate) fn error(definition: &Definition) -> Option<SagaFinding> {
+pub(crate) fn error(definition: &SagaDefinition) -> Option<SagaFinding> {
     let year = definition.edition.filter(|year| *year != ONLY)?;
     let why = format!("there is no `edition` {year}: remove it");
     Some(finding(FindingLevel::Error, "bad_edition", None, why))

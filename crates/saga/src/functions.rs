@@ -1,6 +1,6 @@
 //! Calls of functions in workers: `RUN /SAGA/VERSION/STEP`.
 
-use handfast_wire::{Branch, BranchView, Definition};
+use handfast_wire::{Branch, BranchView, SagaDefinition};
 
 /// The method of a call that a worker takes.
 pub const RUN: &str = "RUN";
@@ -16,13 +16,13 @@ pub fn runs_function(branch: &Branch) -> bool {
 }
 
 /// Whether the do of a branch is a function of this saga, in a worker or on a route.
-pub(crate) fn is_own_function(definition: &Definition, branch: &Branch) -> bool {
+pub(crate) fn is_own_function(definition: &SagaDefinition, branch: &Branch) -> bool {
     let path = format!("/{}/{}/{}", definition.name, definition.version, branch.name);
     branch.act.as_ref().is_some_and(|act| act.call.ends_with(&path))
 }
 
 /// Whether an SDK runs any of a saga's branches.
-pub(crate) fn has_functions(definition: &Definition) -> bool {
+pub(crate) fn has_functions(definition: &SagaDefinition) -> bool {
     definition.branches.iter().any(|it| runs_function(it) || is_own_function(definition, it))
 }
 

@@ -1,12 +1,12 @@
 //! Finds where a definition uses the gid, which changes when a run is restarted.
 
-use handfast_wire::Definition;
+use handfast_wire::SagaDefinition;
 
 use crate::template::{GID, of_input, placeholders, uses_in_definition_among};
 
 /// The places that use the gid, such as `charge.do` and `locks`. Labels are not among them, since a
 /// restart keeps their texts.
-pub fn gid_uses(definition: &Definition) -> Vec<String> {
+pub fn gid_uses(definition: &SagaDefinition) -> Vec<String> {
     let branches = &definition.branches;
     let is_name_of_branch = branches.iter().any(|branch| branch.name == GID);
     let mut places = Vec::new();

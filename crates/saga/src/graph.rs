@@ -5,8 +5,8 @@ mod layout;
 mod svg;
 
 use handfast_wire::{
-    Branch, BranchKind, BranchState, BranchView, Call, Definition, Outcome, SagaFinding, Skipped,
-    State, TimelineEntry, TransactionView, WaitingFor, When,
+    Branch, BranchKind, BranchState, BranchView, Call, Outcome, SagaDefinition, SagaFinding,
+    Skipped, State, TimelineEntry, Transaction, WaitingFor, When,
 };
 
 use self::{layout::Link, svg::Look};
@@ -38,8 +38,8 @@ struct Node {
 ///
 /// # Errors
 /// Why the branches have no valid order.
-pub fn graph(definition: &Definition) -> Result<String, Vec<SagaFinding>> {
-    let Definition { name, version, description, branches, .. } = definition;
+pub fn graph(definition: &SagaDefinition) -> Result<String, Vec<SagaFinding>> {
+    let SagaDefinition { name, version, description, branches, .. } = definition;
     let order = Order::of(branches)
         .map_err(|faults| faults.iter().map(misplaced).collect::<Vec<SagaFinding>>())?;
     let nodes = branches.iter().map(node_of).collect();
@@ -47,7 +47,7 @@ pub fn graph(definition: &Definition) -> Result<String, Vec<SagaFinding>> {
 }
 
 /// Draws the current state of a transaction as SVG. The colours show the states of its branches.
-pub fn graph_of(transaction: &TransactionView) -> String {
+pub fn graph_of(transaction: &Transaction) -> String {
     let stub = |view: &BranchView| Branch {
         name: view.name.clone(),
         kind: Some(view.kind),

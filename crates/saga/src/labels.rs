@@ -2,7 +2,7 @@
 //!
 //! A label's text is often personal data, so the errors of a start have only its name.
 
-use handfast_wire::{Definition, FindingLevel, Labels, SagaFinding};
+use handfast_wire::{FindingLevel, Labels, SagaDefinition, SagaFinding};
 use serde_json::Value;
 
 use crate::{
@@ -35,7 +35,7 @@ pub fn checked(mut given: Labels) -> Result<Labels, String> {
 /// # Errors
 /// As for [`checked`]; or the value of a template cannot be a text.
 pub fn of_run(
-    definition: &Definition,
+    definition: &SagaDefinition,
     input: &Value,
     gid: &str,
     mut given: Labels,

@@ -10,8 +10,6 @@ mod check;
 mod conditions;
 mod defaults;
 #[doc(hidden)]
-pub mod definition;
-#[doc(hidden)]
 pub mod digits;
 #[doc(hidden)]
 pub mod durations;
@@ -42,7 +40,6 @@ mod parse;
 mod pauses;
 #[doc(hidden)]
 pub mod queues;
-mod released;
 #[doc(hidden)]
 pub mod responses;
 mod schema;
@@ -53,7 +50,8 @@ pub mod template;
 mod time;
 pub mod words;
 
-pub use check::{known, without_kind};
+pub use begin::{begin, begin_as_sent};
+pub use check::{known, validate, without_kind};
 pub use conditions::foresee;
 #[doc(hidden)]
 pub use defaults::{expanded, with_all_default_rules};
@@ -67,9 +65,9 @@ pub use fallbacks::REASON;
 pub use fields::{Fault, check_branch, check_together, is_plain};
 #[doc(hidden)]
 pub use gid_uses::gid_uses;
+pub use graph::{graph, graph_of};
 pub use headers::check_header_names;
-#[doc(hidden)]
-pub use lint::{call_limits, intent::errors_with_resources, only_reads};
+pub use lint::{call_limits, intent::errors_with_resources, lint, only_reads};
 pub use messages::{messages_of, reply_within_ms};
 pub use order::{BRANCHES_MAX, Misplaced, Order, kind_word};
 pub use parse::{
@@ -77,8 +75,7 @@ pub use parse::{
 };
 #[doc(hidden)]
 pub use pauses::{pausing_at_faults, pausing_steps};
-pub use released::{begin, graph, graph_of, lint, parse_definition, parts, validate};
-pub use schema::Schema;
+pub use schema::{Schema, parts};
 #[doc(hidden)]
 pub use starts::{SAGAS, START, gid_started_by, saga_started_by, started_saga};
 pub use time::{WAIT_MS_MAX, check_until, span, time_ms};

@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use handfast_wire::{
-    Branch, Defaults, Definition, FindingLevel, SagaFinding, StepLimit, StepOptions, duration_ms,
+    Branch, Defaults, FindingLevel, SagaDefinition, SagaFinding, StepLimit, StepOptions,
+    duration_ms,
 };
 
 use crate::{finding, quoted};
@@ -33,7 +34,7 @@ pub fn has_action(branch: &Branch) -> bool {
 }
 
 /// Removes the limits from a definition, and returns them. What is left is the version.
-pub fn take(definition: &mut Definition) -> StepLimits {
+pub fn take(definition: &mut SagaDefinition) -> StepLimits {
     let mut limits = StepLimits::new();
     let Some(defaults) = &mut definition.defaults else { return limits };
     defaults.steps.retain(|step, options| {
@@ -46,7 +47,7 @@ pub fn take(definition: &mut Definition) -> StepLimits {
 }
 
 /// Puts limits back into a version.
-pub fn add(definition: &mut Definition, limits: StepLimits) {
+pub fn add(definition: &mut SagaDefinition, limits: StepLimits) {
     for (step, limit) in limits {
         let steps = &mut definition.defaults.get_or_insert_default().steps;
         steps.entry(step).or_default().limit = Some(limit);
@@ -55,8 +56,8 @@ pub fn add(definition: &mut Definition, limits: StepLimits) {
 
 /// Whether two definitions without limits are the same version. Empty `defaults` say nothing, and
 /// [`take`] cannot tell whether they were written.
-pub fn is_same_version(one: &Definition, other: &Definition) -> bool {
-    let with_defaults = |definition: &Definition| {
+pub fn is_same_version(one: &SagaDefinition, other: &SagaDefinition) -> bool {
+    let with_defaults = |definition: &SagaDefinition| {
         let mut definition = definition.clone();
         definition.defaults.get_or_insert_default();
         definition

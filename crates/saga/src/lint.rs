@@ -11,7 +11,7 @@ mod waits;
 use std::{collections::BTreeSet, fmt::Display};
 
 use handfast_wire::{
-    Branch, BranchKind, Compensation, Definition, FindingLevel, OnTimeout, SagaFinding,
+    Branch, BranchKind, Compensation, FindingLevel, OnTimeout, SagaDefinition, SagaFinding,
     WithoutOutput,
     template::{Name, constant},
 };
@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The errors of [`validate`]; or else those that refuse a new version; or else the warnings.
-pub fn lint(definition: &Definition) -> Vec<SagaFinding> {
+pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let (errors, defaults) = (validate(definition), definition.defaults.as_ref());
     let of_labels = unknown_fields_of_labels(definition);
     let pauses = !crate::pausing_steps(definition).is_empty();
@@ -86,7 +86,7 @@ fn warning(
     SagaFinding { better: better.into(), ..finding(FindingLevel::Warning, code, branch, message) }
 }
 
-fn times(definition: &Definition, order: &Order, pauses: bool) -> Vec<SagaFinding> {
+fn times(definition: &SagaDefinition, order: &Order, pauses: bool) -> Vec<SagaFinding> {
     let has = |wanted| definition.branches.iter().any(|branch| kind(branch) == wanted);
     let mut warnings = Vec::new();
     // A saga that pauses is meant to stay open until an operator acts.
@@ -392,7 +392,7 @@ fn deliveries(branches: &[Branch]) -> Vec<SagaFinding> {
 }
 
 /// Warnings about fields of the input that are used, but that its schema does not guarantee.
-fn input(definition: &Definition) -> Vec<SagaFinding> {
+fn input(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let mut warnings = Vec::new();
     let mut told = BTreeSet::new();
     for branch in &definition.branches {
@@ -417,7 +417,7 @@ fn input(definition: &Definition) -> Vec<SagaFinding> {
 }
 
 /// A label with a misspelled field is left out of every run, without an error.
-fn unknown_fields_of_labels(definition: &Definition) -> Vec<SagaFinding> {
+fn unknown_fields_of_labels(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let schema = definition.input.as_ref();
     let Some(known) = schema.and_then(|it| it["properties"].as_object()) else { return Vec::new() };
     let mut warnings = Vec::new();

@@ -1,7 +1,8 @@
 //! The steps that wait for an operator when they have used up their retries.
 
 use handfast_wire::{
-    Branch, BranchKind, Defaults, Definition, FindingLevel, OnExhausted, SagaFinding, StepOptions,
+    Branch, BranchKind, Defaults, FindingLevel, OnExhausted, SagaDefinition, SagaFinding,
+    StepOptions,
 };
 
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
 };
 
 /// The indexes of the steps that pause.
-pub fn pausing_steps(definition: &Definition) -> Vec<u8> {
+pub fn pausing_steps(definition: &SagaDefinition) -> Vec<u8> {
     let branches = &definition.branches;
     let asks = |branch: &Branch| {
         let chosen = chosen(branch, definition.defaults.as_ref());
@@ -29,7 +30,7 @@ pub fn pausing_steps(definition: &Definition) -> Vec<u8> {
 
 /// The indexes of the other branches that pause at a fault, such as an `if` that cannot be
 /// evaluated. They have no `on_exhausted` of their own.
-pub fn pausing_at_faults(definition: &Definition) -> Vec<u8> {
+pub fn pausing_at_faults(definition: &SagaDefinition) -> Vec<u8> {
     let defaults = definition.defaults.as_ref();
     let pauses =
         |it: &Branch| !is_called_step(it) && chosen(it, defaults) != Some(OnExhausted::Abort);

@@ -1,6 +1,6 @@
 //! The `queue` of a saga, and the `delay` of a start.
 
-use handfast_wire::{Definition, FindingLevel, QueueOptions, SagaFinding, duration_ms};
+use handfast_wire::{FindingLevel, QueueOptions, SagaDefinition, SagaFinding, duration_ms};
 use serde_json::Value;
 
 use crate::{WAIT_MS_MAX, begin::filled, check_duration, finding, quoted, template::uses_at_begin};
@@ -33,7 +33,7 @@ pub(crate) fn error(queue: &QueueOptions) -> Option<SagaFinding> {
 /// # Errors
 /// A sentence about `queue.key`.
 pub fn key_of_run(
-    definition: &Definition,
+    definition: &SagaDefinition,
     input: &Value,
     gid: &str,
 ) -> Result<Option<String>, String> {
@@ -62,6 +62,6 @@ pub fn delay_ms(text: Option<&str>, ms: Option<u64>) -> Result<u64, String> {
 }
 
 /// Whether runs of this saga may wait for each other, so that the order of their starts matters.
-pub fn keeps_order(definition: &Definition) -> bool {
+pub fn keeps_order(definition: &SagaDefinition) -> bool {
     !definition.locks.is_empty() || definition.queue.is_some()
 }

@@ -1,6 +1,6 @@
 //! The JSON Schema for the input of a run.
 
-use handfast_wire::{Definition, FieldError, FindingLevel, SagaFinding};
+use handfast_wire::{FieldError, FindingLevel, SagaDefinition, SagaFinding};
 use serde_json::Value;
 
 use crate::finding;
@@ -25,7 +25,7 @@ impl Schema {
     /// # Errors
     /// Why the schema is not valid.
     #[doc(hidden)]
-    pub fn compile_stored(definition: &Definition) -> Result<Self, SagaFinding> {
+    pub fn compile_stored(definition: &SagaDefinition) -> Result<Self, SagaFinding> {
         Self::compile(definition, handfast_schema::Schema::stored)
     }
 
@@ -34,12 +34,12 @@ impl Schema {
     /// # Errors
     /// The schema is not valid, or too large.
     #[doc(hidden)]
-    pub fn compile_new(definition: &Definition) -> Result<Self, SagaFinding> {
+    pub fn compile_new(definition: &SagaDefinition) -> Result<Self, SagaFinding> {
         Self::compile(definition, handfast_schema::Schema::new)
     }
 
     fn compile(
-        definition: &Definition,
+        definition: &SagaDefinition,
         compile: fn(&Value) -> Result<handfast_schema::Schema, String>,
     ) -> Result<Self, SagaFinding> {
         let compiled = definition.input.as_ref().map(compile).transpose().map_err(|why| {
@@ -150,6 +150,6 @@ impl<'s> Defaults<'s> {
 
 /// The size of a definition's schema, which limits its memory and the time of a check. It is 0 for
 /// a stored schema that is larger than a new one may be.
-pub fn parts(definition: &Definition) -> usize {
+pub fn parts(definition: &SagaDefinition) -> usize {
     definition.input.as_ref().map_or(0, handfast_schema::parts)
 }

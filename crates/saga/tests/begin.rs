@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::{codes, example, saga};
 
 fn begin(saga: &SagaDefinition, input: Value) -> Result<BeginTransaction, Vec<SagaFinding>> {
-    handfast_saga::begin(saga, &Schema::of(saga).unwrap(), None, Some(input))
+    handfast_saga::begin(saga, &Schema::compile_stored(saga).unwrap(), None, Some(input))
 }
 
 #[test]
@@ -15,7 +15,7 @@ fn a_run_is_all_of_the_definition_but_its_hints() {
     let saga = saga(&[
         "{name: a, resource: r, kind: step, do: GET /, compensation: hard, retry: {attempts: 2}}",
     ]);
-    let schema = Schema::of(&saga).unwrap();
+    let schema = Schema::compile_stored(&saga).unwrap();
     let begin = handfast_saga::begin(&saga, &schema, Some("g".into()), None).unwrap();
     assert_eq!(
         serde_json::to_value(&begin).unwrap(),

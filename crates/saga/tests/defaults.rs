@@ -1,17 +1,17 @@
 //! What a definition gets, and what is refused, without any option.
 
-use handfast_saga::{definition::lint, pausing_steps};
-use handfast_wire::{Definition, FindingLevel};
+use handfast_saga::{lint, pausing_steps};
+use handfast_wire::{FindingLevel, SagaDefinition};
 use serde_json::json;
 
 /// The step `b` with these fields follows the step `a`, which may be refused.
-fn definition(head: &str, fields: &str) -> Definition {
+fn definition(head: &str, fields: &str) -> SagaDefinition {
     let text = format!(
         "name: s\nversion: 1\ndeadline: 7d\n{head}\nbranches:\n\
          - {{name: a, resource: r, kind: step, do: POST /, undo: DELETE /, on_refusal: continue}}\n\
          - {{name: b, resource: r, kind: step, {fields}}}"
     );
-    let mut definition: Definition = handfast_saga::parse(&text).unwrap();
+    let mut definition: SagaDefinition = handfast_saga::parse(&text).unwrap();
     let text = json!({ "type": "string", "default": "" });
     let properties = json!({ "x": text, "y": text, "n": { "type": "number", "default": 1 } });
     definition.input = Some(json!({ "properties": properties }));

@@ -167,7 +167,7 @@ fn the_input_alone_can_skip_a_branch_or_refuse_a_run() {
 
     let definition = saga(&["{name: d, resource: r, kind: deliver, do: GET /, \
                              if: has(input.k), order_key: '{{input.k}}'}"]);
-    assert!(begin(&definition, &Schema::of(&definition).unwrap(), None, None).is_ok());
+    assert!(begin(&definition, &Schema::compile_stored(&definition).unwrap(), None, None).is_ok());
 }
 
 #[test]
@@ -195,7 +195,8 @@ fn every_step_is_before_or_after_the_point_of_no_return() {
 fn a_run_has_the_parameters_and_names_of_its_definition() {
     let definition = example();
     let input = json!({ "item": 4 });
-    let run = begin(&definition, &Schema::of(&definition).unwrap(), None, Some(input)).unwrap();
+    let run = begin(&definition, &Schema::compile_stored(&definition).unwrap(), None, Some(input))
+        .unwrap();
     let names = |at: usize| -> Vec<String> {
         let uses = template::uses(&run.branches[at]).unwrap();
         uses.iter().map(|used| format!("{} {}", used.field, used.name)).collect()

@@ -1,6 +1,6 @@
 //! The labels of definitions and runs, and the uses of the gid.
 
-use handfast_saga::{gid_uses, labels::of_run, lint, parse_definition, validate};
+use handfast_saga::{gid_uses, labels::of_run, lint, parse, validate};
 use handfast_wire::{FindingLevel, Labels, SagaDefinition};
 use serde_json::json;
 
@@ -13,9 +13,7 @@ fn label(text: &str) -> Labels {
 }
 
 fn labelled(labels: Labels) -> SagaDefinition {
-    let mut definition = saga(&[STEP]);
-    definition.set_labels(labels);
-    definition
+    SagaDefinition { labels, ..saga(&[STEP]) }
 }
 
 #[test]
@@ -30,14 +28,12 @@ fn a_definition_is_written_as_it_was_read() {
         written["name"] = json!("s");
         written["version"] = json!(1);
         written["branches"] = json!([]);
-        assert_eq!(json!(parse_definition(&written.to_string()).unwrap()), written);
+        assert_eq!(json!(parse::<SagaDefinition>(&written.to_string()).unwrap()), written);
     }
-    let mut definition = labelled(labels);
-    definition.set_labels(Labels::new());
-    assert_eq!(definition, saga(&[STEP]));
 
-    let yaml = |more: &str| parse_definition(&format!("name: s\nversion: 1\nbranches: []\n{more}"));
-    assert_eq!(*yaml("labels: { customer: 1.10 }").unwrap().labels(), label("1.10"));
+    let yaml =
+        |more: &str| parse::<SagaDefinition>(&format!("name: s\nversion: 1\nbranches: []\n{more}"));
+    assert_eq!(yaml("labels: { customer: 1.10 }").unwrap().labels, label("1.10"));
     let misplaced = yaml("defaults: { labels: {} }").unwrap_err();
     assert!(misplaced.why.contains("`defaults.labels` is unknown"), "{misplaced}");
 }
@@ -58,7 +54,7 @@ fn a_missing_value_leaves_the_whole_label_out() {
         assert_eq!(validate(&definition), [], "{template}");
         let expected = text.map(label).unwrap_or_default();
         assert_eq!(
-            of_run(&definition.clone().into(), &input, "g", Labels::new()),
+            of_run(&definition.clone(), &input, "g", Labels::new()),
             Ok(expected),
             "{template}"
         );
@@ -70,10 +66,10 @@ fn a_refusal_has_the_name_of_the_label_and_not_its_text() {
     let definition = labelled(label("{{input.customer}}"));
     for value in [json!(["hush"]), json!({ "a": "hush" }), json!("hush".repeat(64) + "!")] {
         let input = json!({ "customer": value });
-        let why = of_run(&definition.clone().into(), &input, "g", Labels::new()).unwrap_err();
+        let why = of_run(&definition.clone(), &input, "g", Labels::new()).unwrap_err();
         assert!(why.contains("\"customer\"") && !why.contains("hush"), "{why}");
         let longest = label(&"é".repeat(128));
-        assert_eq!(of_run(&definition.clone().into(), &input, "g", longest.clone()), Ok(longest));
+        assert_eq!(of_run(&definition.clone(), &input, "g", longest.clone()), Ok(longest));
     }
 }
 
@@ -91,7 +87,7 @@ fn lint_finds_labels_that_no_run_can_have() {
     let mut definition = labelled(label("{{input.customer}}"));
     definition.input = Some(json!({ "type": "object", "properties": { "customer": {} } }));
     assert_eq!(lint(&definition), []);
-    definition.set_labels(label("{{input.custmer}}"));
+    definition.labels = label("{{input.custmer}}");
     assert_eq!(codes(&lint(&definition), FindingLevel::Warning), [("input_unchecked", "")]);
 }
 
@@ -103,6 +99,6 @@ fn each_place_that_uses_the_gid_is_listed_once() {
         "{ name: mail, resource: r, kind: deliver, do: 'PUT /{{input.gid}}', order_key: '{{gid}}'}",
     ]);
     definition.locks = vec!["{{'order-' + gid}}".into()];
-    assert_eq!(gid_uses(&definition.into()), ["charge.do", "rows.sql", "mail.order_key", "locks"]);
-    assert!(gid_uses(&labelled(label("{{gid}}")).into()).is_empty());
+    assert_eq!(gid_uses(&definition), ["charge.do", "rows.sql", "mail.order_key", "locks"]);
+    assert!(gid_uses(&labelled(label("{{gid}}"))).is_empty());
 }

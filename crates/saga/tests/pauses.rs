@@ -25,14 +25,14 @@ fn findings(head: &str, branches: &[&str]) -> Vec<String> {
 fn a_step_overrides_the_default_and_is_stored_in_it() {
     let wait = "{ name: w, kind: wait, delay: 1s }";
     let saga = definition(PAUSE, &[&step("a", "on_exhausted: abort"), wait, &step("b", ""), MAIL]);
-    assert_eq!(pausing_steps(&saga.clone().into()), [2]);
+    assert_eq!(pausing_steps(&saga.clone()), [2]);
     let stored = json!(saga);
     assert_eq!(stored["defaults"]["steps"], json!({ "a": { "on_exhausted": "abort" } }));
     assert_eq!(parse(&stored.to_string()), Ok(saga));
 
     let pausing = step("b", "on_exhausted: pause");
     let aborting = "defaults: { on_exhausted: abort }";
-    assert_eq!(pausing_steps(&definition(aborting, &[&step("a", ""), &pausing]).into()), [1]);
+    assert_eq!(pausing_steps(&definition(aborting, &[&step("a", ""), &pausing])), [1]);
     assert_eq!(definition("", &[&step("a", "")]).defaults, None);
     assert!(parse::<Branch>(&pausing).unwrap_err().why.contains("only a saga's definition"));
 }
@@ -47,7 +47,7 @@ fn only_a_step_without_prepared_rows_can_pause() {
     assert_eq!(findings("", &[ROWS, &explicit]), ["bad_branch"]);
 
     let by_default = step("a", "after: [rows]");
-    assert!(pausing_steps(&definition(PAUSE, &[ROWS, &by_default]).into()).is_empty());
+    assert!(pausing_steps(&definition(PAUSE, &[ROWS, &by_default])).is_empty());
     assert!(findings(PAUSE, &[ROWS, &by_default]).contains(&"pause_after_prepare".into()));
     assert_eq!(findings(PAUSE, &[ROWS, &step("a", "")]), ["pause_after_prepare"]);
 }

@@ -66,8 +66,12 @@ fn a_branch_overrides_single_defaults_and_gets_only_those_that_fit() {
     )
     .unwrap();
     let input = json!({ "n": null, "lines": [{}, { "count": 5 }] });
-    let run =
-        handfast_saga::begin(&definition, &Schema::of(&definition).unwrap(), None, Some(input));
+    let run = handfast_saga::begin(
+        &definition,
+        &Schema::compile_stored(&definition).unwrap(),
+        None,
+        Some(input),
+    );
     let run = serde_json::to_value(run.unwrap()).unwrap();
     assert_eq!(run["input"], json!({ "n": null, "lines": [{ "count": 1 }, { "count": 5 }] }));
     let of =

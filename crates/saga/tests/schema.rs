@@ -14,7 +14,7 @@ fn with(schema: Value) -> SagaDefinition {
 
 fn begin(schema: Value, input: Value) -> Result<(), Vec<SagaFinding>> {
     let saga = with(schema);
-    let schema = Schema::of(&saga).unwrap_or_else(|bad| panic!("{}", bad.message));
+    let schema = Schema::compile_stored(&saga).unwrap_or_else(|bad| panic!("{}", bad.message));
     handfast_saga::begin(&saga, &schema, None, Some(input)).map(drop)
 }
 
@@ -49,10 +49,10 @@ fn a_schema_that_would_need_much_memory_is_refused() {
         json!({ "anyOf": large }),
         json!({ "patternProperties": { r"^\p{L}{1,1000}\p{L}{1,1000}$": true } }),
     ] {
-        let bad = Schema::of_new(&with(bad)).map(drop).unwrap_err();
+        let bad = Schema::compile_new(&with(bad)).map(drop).unwrap_err();
         assert!(bad.code == "bad_schema" && bad.message.chars().count() < 500, "{}", bad.message);
     }
-    assert!(Schema::of_new(&with(json!({ "anyOf": large[..3] }))).is_ok());
+    assert!(Schema::compile_new(&with(json!({ "anyOf": large[..3] }))).is_ok());
 }
 
 /// It was taken when there were no such limits, and has run ever since.
@@ -63,7 +63,7 @@ fn a_large_schema_that_is_kept_runs() {
     let properties: serde_json::Map<_, _> =
         fields.iter().map(|field| (field.to_string(), name.clone())).collect();
     let schema = json!({ "properties": properties });
-    assert!(Schema::of_new(&with(schema.clone())).is_err());
+    assert!(Schema::compile_new(&with(schema.clone())).is_err());
     let order = |first: &str| json!({ "first": first, "note": "x".repeat(20_000) });
     assert_eq!(begin(schema.clone(), order("Zoë Ann")), Ok(()));
     assert!(begin(schema, order("7")).is_err());

@@ -6,6 +6,7 @@ pub mod door;
 pub mod listen;
 #[cfg(feature = "openapi")]
 pub mod openapi;
+pub mod outcome;
 pub mod room;
 
 pub(crate) mod body;

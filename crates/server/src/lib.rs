@@ -5,25 +5,20 @@
 //! The node itself is [`handfast_node`]. This crate reads a request, calls the node, and answers.
 
 mod about;
-mod api;
+pub mod api;
 mod boxed;
 mod check;
 pub mod cluster;
 mod console;
-pub mod features;
 pub mod http;
 pub mod logging;
 pub mod proxy;
 mod reload;
 mod serve;
+mod settings_page;
 pub mod shard;
 
-// The paths that parts of the node had in the first release.
-pub mod config;
-pub mod node;
-pub mod transactions;
-
-pub use handfast_node::{events, keys, locks, sagas};
+pub use handfast_node::Config;
 pub use handfast_runtime::stop_point;
 
 pub use self::{
@@ -35,4 +30,5 @@ pub use self::{
         ServeError, ServeNodeError, prepare_process, serve, serve_for_development, serve_node,
         serve_on, serve_reloading,
     },
+    settings_page::settings_page,
 };

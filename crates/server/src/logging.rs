@@ -11,7 +11,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt,
 };
 
-use crate::config::{Config, LogFormat};
+use handfast_node::config::{Config, LogFormat};
 
 /// Starts log output as configured. Only the first call in a process has an effect.
 pub fn start(config: &Config) {

@@ -4,7 +4,8 @@ mod exceptions;
 mod labels;
 
 use axum::{body::Body, http::Request};
-use handfast_server::{config::Config, features};
+use handfast_node::config::Config;
+use handfast_server::api;
 use serde_json::{Value as Json, json};
 use sha2::{Digest as _, Sha256};
 
@@ -82,7 +83,7 @@ async fn store_response(world: &World, headers: Json) {
 #[tokio::test]
 async fn the_role_metrics_gets_nothing_else() {
     let world = World::new(&borrowed(&flags(&[])));
-    for route in features::listed().into_iter().filter(|route| route.role.is_some()) {
+    for route in api::listed().into_iter().filter(|route| route.role.is_some()) {
         let line = format!("{} {}", route.method, route.path.replace(['{', '}'], ""));
         let status = send(&world, "monitor", &line, Json::Null).await.status;
         assert_eq!(status, if route.path == "/metrics" { 200 } else { 403 }, "{line}");
@@ -170,7 +171,7 @@ async fn a_token_without_payloads_sees_states_on_every_route() {
     }
 
     let mut refused = Vec::new();
-    for route in features::listed().into_iter().filter(|route| route.method == "GET") {
+    for route in api::listed().into_iter().filter(|route| route.method == "GET") {
         let parts = route.path.split(['{', '}']).enumerate();
         let path: String = parts.map(|(at, part)| if at % 2 == 0 { part } else { "a" }).collect();
         let answer = send(&world, "states", &format!("GET {path}"), Json::Null).await;
@@ -179,7 +180,7 @@ async fn a_token_without_payloads_sees_states_on_every_route() {
     }
     assert_eq!(refused, ["/v1/events", "/v1/streams/a", "/v1/snapshots/a", "/v1/backup"]);
     // Their errors quote events, and tell whether a hidden value was guessed.
-    for route in features::listed().into_iter().filter(|route| route.method != "GET") {
+    for route in api::listed().into_iter().filter(|route| route.method != "GET") {
         let line = format!("{} {}", route.method, route.path.replace(['{', '}'], ""));
         let status = send(&world, "states", &line, json!({})).await.status;
         assert!(status == 403 || route.role.is_none(), "{line}: {status}");

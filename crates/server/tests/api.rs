@@ -9,7 +9,8 @@ use futures_util::{FutureExt, stream};
 use handfast_client::wire;
 use handfast_core::{id::Cluster, machine::Summary};
 use handfast_log::{Batch, Change, Log, Sqlite, SqliteOptions};
-use handfast_server::transactions::{checks::Rules, outcome};
+use handfast_node::coordinator::checks::Rules;
+use handfast_server::http::outcome::outcome_response;
 use serde_json::{Value as Json, json};
 
 use crate::requests::{Lines, World};
@@ -369,17 +370,6 @@ async fn every_answer_carries_a_request_id() {
 
 fn transaction(outcome: wire::Outcome, code: Option<&str>) -> wire::Transaction {
     wire::Transaction {
-        joinable: false,
-        join: None,
-        sessions: Default::default(),
-        waiting: Vec::new(),
-        past_no_return: false,
-        gid: "order-42".into(),
-        outcome,
-        state: wire::State::Aborting,
-        saga: None,
-        decide: wire::Decide::Log,
-        stuck: false,
         reason: code.map(|code| wire::AbortReason {
             branch: Some("debit".into()),
             code: code.into(),
@@ -388,15 +378,7 @@ fn transaction(outcome: wire::Outcome, code: Option<&str>) -> wire::Transaction 
             retryable: code == "deadlock",
             body: None,
         }),
-        decided_at_ms: None,
-        deadline_at_ms: None,
-        asking: None,
-        locks: Vec::new(),
-        input: None,
-        trace_id: None,
-        branches: Vec::new(),
-        results: Default::default(),
-        timeline: Vec::new(),
+        ..wire::Transaction::new("order-42".into(), outcome, wire::State::Aborting)
     }
 }
 
@@ -408,9 +390,9 @@ async fn read(response: Response) -> (u16, Json) {
 
 #[tokio::test]
 async fn the_status_says_what_is_known() {
-    let (status, body) = read(outcome(transaction(wire::Outcome::Committed, None))).await;
+    let (status, body) = read(outcome_response(transaction(wire::Outcome::Committed, None))).await;
     assert_eq!((status, &body["outcome"]), (200, &json!("committed")));
-    let unknown = outcome(transaction(wire::Outcome::Unknown, None));
+    let unknown = outcome_response(transaction(wire::Outcome::Unknown, None));
     assert_eq!(unknown.headers()["location"], "/v1/transactions/order-42");
     assert_eq!(read(unknown).await.0, 202);
     let cases = [
@@ -425,9 +407,10 @@ async fn the_status_says_what_is_known() {
     // A code of the request's own fault, but from a participant that says it will pass.
     let mut passing = transaction(wire::Outcome::Aborted, Some("permission"));
     passing.reason.as_mut().unwrap().retryable = true;
-    assert_eq!(read(outcome(passing)).await.0, 409);
+    assert_eq!(read(outcome_response(passing)).await.0, 409);
     for (code, expected, retryable) in cases {
-        let (status, body) = read(outcome(transaction(wire::Outcome::Aborted, Some(code)))).await;
+        let (status, body) =
+            read(outcome_response(transaction(wire::Outcome::Aborted, Some(code)))).await;
         assert_eq!((status, &body["code"]), (expected, &json!(code)));
         assert_eq!(body["retryable"], retryable, "{code}");
         assert_eq!(body["branch"], "debit");
@@ -474,7 +457,7 @@ async fn the_fingerprint_is_of_what_is_done_not_of_how_it_is_asked_for() {
     let rules = Rules::new(&World::new(&[]).config, &Cluster::new("bank").unwrap());
     let print = |body: Json| {
         let request: wire::BeginTransaction = serde_json::from_value(body).unwrap();
-        rules.begin(request, &Default::default(), 0).unwrap().fingerprint
+        rules.check_request(request, &Default::default(), 0).unwrap().fingerprint
     };
     let branch = |n: i64| json!({ "name": "a", "resource": "bank", "sql": [["SELECT $1", [n]]] });
     let plain = print(json!({ "branches": [branch(1)] }));

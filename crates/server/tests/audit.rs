@@ -7,7 +7,7 @@ use axum::{
     http::{Method, Request},
 };
 use handfast_server::{
-    features,
+    api,
     http::{auth::Role, door::Listed},
 };
 use serde_json::{Value as Json, json};
@@ -58,7 +58,7 @@ fn column<'a>(entries: &'a [Json], field: &str) -> Vec<&'a str> {
 async fn every_route_of_operators_is_listed_and_no_other() {
     let world = world();
     let mut commands = 0;
-    for (number, Listed { method, path, role }) in features::listed().into_iter().enumerate() {
+    for (number, Listed { method, path, role }) in api::listed().into_iter().enumerate() {
         // Shards send these to each other.
         let is_of_operator = role == Some(Role::Operate) && path != "/v1/messages";
         // `:open` needs the secret of a lease, which only its application has.

@@ -8,11 +8,9 @@ use std::{
 };
 
 use handfast_core::id::Cluster;
+use handfast_node::config::{Config, ConfigError, Speaks, table};
 use handfast_participants::{Secret, TlsMode};
-use handfast_server::{
-    config::{Config, ConfigError, Speaks, table},
-    http::auth::Role,
-};
+use handfast_server::http::auth::Role;
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
@@ -347,7 +345,7 @@ fn every_setting_has_a_variable_of_its_own() {
 
 #[test]
 fn the_page_of_settings_is_fresh() {
-    crate::assert_fresh("settings.md", &table::markdown());
+    crate::assert_fresh("settings.md", &handfast_server::settings_page());
 }
 
 #[test]

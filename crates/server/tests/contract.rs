@@ -6,12 +6,11 @@ use std::{
 };
 
 use axum::http::{Method, StatusCode};
-use handfast_server::features;
+use handfast_server::api;
 use jsonschema::Validator;
 use serde_json::{Map, Value as Json, json};
 
-static DOCUMENT: LazyLock<Json> =
-    LazyLock::new(|| serde_json::from_str(&features::document()).unwrap());
+static DOCUMENT: LazyLock<Json> = LazyLock::new(|| serde_json::from_str(&api::document()).unwrap());
 static COMPILED: Mutex<BTreeMap<String, Arc<Validator>>> = Mutex::new(BTreeMap::new());
 
 /// What does not fit a schema of the document; `None` if all does.

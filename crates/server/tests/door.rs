@@ -2,7 +2,7 @@
 
 use axum::{body::Body, http::Request};
 use handfast_server::{
-    features,
+    api,
     http::{auth::Role, door::Listed},
 };
 use sha2::{Digest, Sha256};
@@ -21,7 +21,7 @@ async fn every_request_needs_the_role_that_is_listed() {
     }
     let flags: Vec<_> = flags.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
     let world = World::new(&flags);
-    let listed = features::listed();
+    let listed = api::listed();
     assert!(listed.len() > 25, "{listed:?}");
     for Listed { method, path, role: needed } in listed {
         let path = path.replace("{gid}", "g").replace("{name}", "n").replace("{branch}", "b");

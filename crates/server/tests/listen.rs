@@ -7,8 +7,8 @@ use handfast_client::{
     Handfast,
     wire::{AppendEvents, NewEvent},
 };
+use handfast_node::config::Config;
 use handfast_server::{
-    config::Config,
     http::{
         Problem,
         auth::{Auth, Role},

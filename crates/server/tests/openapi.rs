@@ -4,19 +4,19 @@ use axum::{
     body::Body,
     http::{Method, Request, StatusCode},
 };
-use handfast_server::{features, http::door::Listed};
+use handfast_server::{api, http::door::Listed};
 use serde_json::Value as Json;
 
 use crate::{contract, requests::World};
 
 #[test]
 fn the_document_is_fresh() {
-    crate::assert_fresh("openapi.json", &features::document());
+    crate::assert_fresh("openapi.json", &api::document());
 }
 
 #[test]
 fn the_document_is_openapi() {
-    let document = oas3::from_json(features::document()).unwrap();
+    let document = oas3::from_json(api::document()).unwrap();
     let operations = document.operations();
     let mut ids: Vec<_> = operations.map(|(.., one)| one.operation_id.clone().unwrap()).collect();
     ids.sort_unstable();
@@ -133,7 +133,7 @@ fn schema_of(example: &Json) -> &'static str {
 
 #[test]
 fn every_reference_in_the_document_leads_somewhere() {
-    let document: Json = serde_json::from_str(&features::document()).unwrap();
+    let document: Json = serde_json::from_str(&api::document()).unwrap();
     let mut found = 0;
     visit(&document, &mut |reference| {
         let pointer = reference.strip_prefix('#').unwrap();
@@ -160,7 +160,7 @@ fn visit(value: &Json, seen: &mut impl FnMut(&str)) {
 #[tokio::test]
 async fn whatever_does_something_refuses_a_query_that_it_does_not_know() {
     let world = World::new(&[]);
-    let document: Json = serde_json::from_str(&features::document()).unwrap();
+    let document: Json = serde_json::from_str(&api::document()).unwrap();
     let mut asked = 0;
     for (path, operations) in document["paths"].as_object().unwrap() {
         for method in operations.as_object().unwrap().keys().filter(|method| *method != "get") {
@@ -179,7 +179,7 @@ async fn whatever_does_something_refuses_a_query_that_it_does_not_know() {
 #[tokio::test]
 async fn what_is_documented_is_answered_and_what_is_answered_is_documented() {
     let world = World::new(&[]);
-    let document: Json = serde_json::from_str(&features::document()).unwrap();
+    let document: Json = serde_json::from_str(&api::document()).unwrap();
     let paths = document["paths"].as_object().unwrap();
     for (path, operations) in paths {
         let concrete =
@@ -203,7 +203,7 @@ async fn what_is_documented_is_answered_and_what_is_answered_is_documented() {
             }
         }
     }
-    for Listed { method, path, .. } in features::listed() {
+    for Listed { method, path, .. } in api::listed() {
         let known = document["paths"][&path][method.as_str().to_lowercase()].is_object();
         assert!(known, "{method} {path} is not in docs/openapi.json");
     }
@@ -212,7 +212,7 @@ async fn what_is_documented_is_answered_and_what_is_answered_is_documented() {
 /// What openapi-python-client and openapi-typescript cannot read.
 #[test]
 fn the_document_suits_code_generators() {
-    let text = features::document();
+    let text = api::document();
     assert!(!text.contains("\"items\": false"));
     let schemas = &serde_json::from_str::<Json>(&text).unwrap()["components"]["schemas"];
     for name in ["Call", "BegunKey"] {

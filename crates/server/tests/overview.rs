@@ -183,11 +183,6 @@ async fn a_failing_projection_is_named() {
     let concern = json!({ "kind": "projection_failing", "projection": "customers", "count": 1,
         "error": "version 2: no such table", "examples": [] });
     assert_eq!(overview["concerns"].as_array().unwrap().last(), Some(&concern));
-
-    // As the Rust client of 0.3.0 asks, which does not know the kind.
-    let old = world.get("/v1/overview?after_ms=0").await.body;
-    assert!(!old["concerns"].as_array().unwrap().contains(&concern), "{old}");
-    assert_eq!(old["unchecked"], json!(["customers: ProjectionFailing: version 2: no such table"]));
 }
 
 async fn put(world: &World, path: &str, body: Json) {

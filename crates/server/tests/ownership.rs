@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use axum::{
-    Router,
     body::Body,
     http::{Method, Request},
 };
@@ -13,18 +12,14 @@ use handfast_participants::{
     tls,
 };
 use handfast_server::{
-    features::{self, Services},
-    http::{
-        auth::{Auth, Role},
-        door::{Door, Listed, Routes},
-        room::Room,
-    },
+    api,
+    http::door::Listed,
     shard::{ShardConfig, ShardServer},
 };
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::requests::{World, post};
+use crate::requests::World;
 
 /// They say nothing about transactions.
 const ALWAYS_SERVED: [&str; 6] =
@@ -99,8 +94,8 @@ fn request(document: &Json, method: &Method, path: &str) -> Request<Body> {
 #[tokio::test]
 async fn every_request_is_refused_while_another_node_is_at_work() {
     let (_first, second, _dir) = two_nodes().await;
-    let document: Json = serde_json::from_str(features::DOCUMENT).unwrap();
-    let (listed, mut wrong) = (features::listed(), Vec::new());
+    let document: Json = serde_json::from_str(api::DOCUMENT).unwrap();
+    let (listed, mut wrong) = (api::listed(), Vec::new());
     assert!(listed.len() > 70, "{listed:?}");
     for Listed { method, path, .. } in listed {
         // It concerns only the caller, who must get into the console to see what is wrong.
@@ -133,19 +128,6 @@ async fn a_fenced_node_says_so_in_its_metrics() {
     for line in ["node_fenced 1", "unchecked 1", r#"concerns{kind="down",resource="shard"} 1"#] {
         assert!(fenced.contains(&format!("\nhandfast_{line}\n")), "{fenced}");
     }
-}
-
-#[tokio::test]
-async fn the_door_of_a_node_guards_a_programs_own_routes() {
-    let (first, second, _dir) = two_nodes().await;
-    let ask = async |services: &Services| {
-        let routes = Routes::default().on(Method::POST, "/own", Role::Write, async || "done");
-        let door = Door::new(Auth::new(Vec::new(), true), Room::new(8, 8, 0), 1024);
-        let router = Router::from(door.of(services.node.clone()).guard(routes, ()));
-        post(&router, "/own", "{}").await
-    };
-    assert_eq!(ask(first.services()).await.body, "done");
-    assert_eq!(ask(second.services()).await.code(), "not_alone");
 }
 
 #[tokio::test]

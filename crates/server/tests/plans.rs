@@ -7,9 +7,9 @@ use handfast_core::{
     plan::{Kind, Patience},
     work::{Param, Work},
 };
-use handfast_server::{
-    node::Begin,
-    transactions::checks::{Rules, Trace},
+use handfast_node::{
+    coordinator::Begin,
+    coordinator::checks::{Rules, Trace},
 };
 use serde_json::{Value as Json, json};
 
@@ -198,7 +198,7 @@ fn begin(body: Json) -> Begin {
     let request: wire::BeginTransaction = serde_json::from_value(body).unwrap();
     let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01".into();
     let trace = Trace { parent, state: "congo=t61".into() };
-    rules.begin(request, &trace, NOW_MS).unwrap_or_else(|problem| panic!("{problem:?}"))
+    rules.check_request(request, &trace, NOW_MS).unwrap_or_else(|problem| panic!("{problem:?}"))
 }
 
 fn afters(begin: &Begin) -> Vec<Vec<u8>> {

@@ -6,7 +6,8 @@ use axum::{
     http::{HeaderMap, Request, StatusCode},
 };
 use handfast_log::LogError;
-use handfast_server::{config::Config, features::Services};
+use handfast_node::{Config, Node};
+use handfast_storage::Directory;
 use serde_json::Value as Json;
 use std::{
     io,
@@ -39,7 +40,7 @@ pub struct World {
 }
 
 enum Nodes {
-    Alone(Services),
+    Alone(Node),
     Cluster(Pair),
 }
 
@@ -94,9 +95,9 @@ impl World {
     }
 
     /// The node on a directory.
-    pub fn services(&self) -> &Services {
+    pub fn node(&self) -> &Node {
         match &self.nodes {
-            Nodes::Alone(services) => services,
+            Nodes::Alone(node) => node,
             Nodes::Cluster(_) => panic!("{NEEDS_FILES}"),
         }
     }
@@ -117,7 +118,7 @@ impl World {
 
     /// As [`World::restart`], after something has been done to its data directory.
     pub async fn restart_after(self, change: impl FnOnce(&Path)) -> Self {
-        self.services().stop(Duration::ZERO).await;
+        self.node().close(Duration::ZERO).await;
         let Self { config, nodes: _stopped, dir, .. } = self;
         change(&config.data_dir);
         Self::start(dir, config)
@@ -125,16 +126,17 @@ impl World {
 
     /// As [`World::restart`], with other settings.
     pub async fn restart_as(self, flags: &[(&str, &str)]) -> Self {
-        self.services().stop(Duration::ZERO).await;
+        self.node().close(Duration::ZERO).await;
         let Self { nodes, dir, router, .. } = self;
         drop((nodes, router));
         Self::over(dir, flags)
     }
 
     fn start(dir: TempDir, config: Config) -> Self {
-        let services = Services::start(&config, log_failed).unwrap();
-        let router = services.router(&config).into();
-        Self { router, config, nodes: Nodes::Alone(services), dir }
+        let storage = Directory::open(&config.data_dir, config.cluster.clone()).unwrap();
+        let node = Node::start(&config, Arc::new(storage), Vec::new(), log_failed).unwrap();
+        let router = handfast_server::router(&node, &config).into();
+        Self { router, config, nodes: Nodes::Alone(node), dir }
     }
 
     pub async fn send(&self, request: Request<Body>) -> Answer {

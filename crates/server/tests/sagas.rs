@@ -23,7 +23,7 @@ use std::{fs::Permissions, os::unix::fs::PermissionsExt, time::Duration};
 
 use axum::{body::Body, http::Request};
 use handfast_client::wire;
-use handfast_server::sagas::{NotDone, NotKept, Sagas};
+use handfast_node::sagas::{NotDone, NotKept, Sagas};
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -315,15 +315,15 @@ async fn a_disk_that_does_not_take_it_is_no_bug() {
 
 fn saga(version: u32) -> wire::Saga {
     let definition = serde_json::from_value(order(version)).unwrap();
-    wire::Saga { definition, findings: Vec::new(), applied_at_ms: 5 }
+    wire::Saga::new(definition, Vec::new(), 5)
 }
 
 #[test]
 fn what_is_kept_is_there_after_a_restart_and_what_is_unfinished_is_not() {
     let dir = tempfile::tempdir().unwrap();
     let first = Sagas::open(dir.path()).unwrap();
-    first.keep(saga(1)).unwrap();
-    first.keep(saga(2)).unwrap();
+    first.store(saga(1), None).unwrap();
+    first.store(saga(2), None).unwrap();
     std::fs::write(dir.path().join("sagas/order.3.json.tmp"), "{").unwrap();
     let old = dir.path().join("sagas/order.1.json");
     std::fs::set_permissions(&old, Permissions::from_mode(0o644)).unwrap();
@@ -332,11 +332,11 @@ fn what_is_kept_is_there_after_a_restart_and_what_is_unfinished_is_not() {
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
     assert_eq!(second.list(), first.list());
-    assert_eq!(second.get("order", Some(1)).unwrap().saga, saga(1));
-    assert!(second.get("order", Some(3)).is_none());
+    assert_eq!(second.version("order", Some(1)).unwrap().saga, saga(1));
+    assert!(second.version("order", Some(3)).is_none());
     let mut other = saga(2);
     other.definition.description.clear();
-    assert!(matches!(second.keep(other), Err(NotKept::VersionTaken)));
+    assert!(matches!(second.store(other, None), Err(NotKept::VersionTaken)));
     // What is not what was written is told, and not passed over.
     std::fs::write(dir.path().join("sagas/order.3.json"), "{").unwrap();
     assert!(Sagas::open(dir.path()).is_err());
@@ -350,9 +350,9 @@ fn what_is_kept_is_there_after_a_restart_and_what_is_unfinished_is_not() {
 fn a_name_may_begin_with_a_dot() {
     let (dir, mut hidden) = (tempfile::tempdir().unwrap(), saga(1));
     hidden.definition.name = ".order".into();
-    Sagas::open(dir.path()).unwrap().keep(hidden.clone()).unwrap();
+    Sagas::open(dir.path()).unwrap().store(hidden.clone(), None).unwrap();
     assert!(dir.path().join("sagas/.order.1.json").exists());
-    assert_eq!(Sagas::open(dir.path()).unwrap().get(".order", None).unwrap().saga, hidden);
+    assert_eq!(Sagas::open(dir.path()).unwrap().version(".order", None).unwrap().saga, hidden);
 }
 
 /// The schema of a version that is kept was taken before schemas had limits.
@@ -366,7 +366,7 @@ async fn what_was_kept_without_limits_is_taken_again_and_runs() {
         "room": name } });
     assert_eq!(apply(&world, &large).await.code(), "bad_saga");
     let definition = serde_json::from_value(large.clone()).unwrap();
-    let saga = wire::Saga { definition, findings: Vec::new(), applied_at_ms: 5 };
+    let saga = wire::Saga::new(definition, Vec::new(), 5);
     let text = serde_json::to_string(&saga).unwrap();
     let world = world.restart_after(|data| {
         std::fs::write(data.join("sagas/order.1.json"), text).unwrap();

@@ -6,7 +6,7 @@ mod sagas;
 mod starts;
 
 use axum::{body::Body, http::Request};
-use handfast_server::config::Config;
+use handfast_node::config::Config;
 use serde_json::{Value as Json, json};
 use sha2::{Digest as _, Sha256};
 

@@ -3,10 +3,10 @@
 use std::{future::pending, net::TcpListener, sync::Arc, time::Duration};
 
 use handfast_log::LogError;
-use handfast_node::{Config, Node, context::Unlimited};
+use handfast_node::{Config, Node, context::Unlimited, locks::Locks};
 use handfast_server::{
-    ServeError, ServeNodeError, http::listen::Listener, in_process_router, locks::Locks, router,
-    serve, serve_node, serve_on,
+    ServeError, ServeNodeError, http::listen::Listener, in_process_router, router, serve,
+    serve_node, serve_on,
 };
 use handfast_storage::Directory;
 use serde_json::json;

@@ -14,15 +14,13 @@ use handfast_core::{
     vote::{Ack, Cause, Proof, Refusal, Vote},
     work::{KeyOp, Param, Work},
 };
+use handfast_node::config::TlsFiles;
 use handfast_participants::{
     Branch, Level, Participant, Settings, TlsMode,
     http::{CallSettings, Caller},
     tls,
 };
-use handfast_server::{
-    config::TlsFiles,
-    shard::{Remote, ShardConfig, ShardError, ShardServer},
-};
+use handfast_server::shard::{Remote, ShardConfig, ShardError, ShardServer};
 use hyper::{Method, StatusCode};
 use serde_json::json;
 use tokio::{

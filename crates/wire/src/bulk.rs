@@ -5,16 +5,15 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{Outcome, TransactionFilter, not_null};
+use super::{ListFilter, Outcome, not_null};
 
 /// A bulk command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = Bulk))]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct BulkRequest {
+pub struct Bulk {
     /// The transactions to which the command is given.
-    pub filter: TransactionFilter,
+    pub filter: ListFilter,
     /// Why; required for `:rerun`. The reasons of `:abort` and `:rerun` are kept with the
     /// transactions.
     #[serde(default)]
@@ -26,12 +25,11 @@ pub struct BulkRequest {
 
 /// Gives a branch of many transactions the same new calls.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = BulkEdit))]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct BulkEditRequest {
+pub struct BulkEdit {
     /// The transactions to which the command is given.
-    pub filter: TransactionFilter,
+    pub filter: ListFilter,
     /// The branch, as in `:edit` of one transaction. It is refused if its resource or kind differs.
     pub branch: super::Branch,
     /// Why; kept with the transactions.
@@ -43,12 +41,11 @@ pub struct BulkEditRequest {
 
 /// Declares how branches of many transactions ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = BulkResolve))]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct BulkResolveRequest {
+pub struct BulkResolve {
     /// The transactions to which the command is given.
-    pub filter: TransactionFilter,
+    pub filter: ListFilter,
     /// The name of the branch, which must be stuck or have ended against the decision. If absent,
     /// every branch that is stuck. With a `resource` in the filter, only branches at that resource.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
@@ -66,10 +63,9 @@ pub struct BulkResolveRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct BulkExtend {
     /// The transactions to which the command is given.
-    pub filter: TransactionFilter,
+    pub filter: ListFilter,
     /// By how much, such as `3d`.
     pub by: String,
     /// Why; kept with the transactions.
@@ -87,14 +83,13 @@ pub struct BulkExtend {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Erase {
     /// The transaction to erase.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub gid: Option<String>,
     /// The transactions to erase, such as those with a customer's label.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
-    pub filter: Option<TransactionFilter>,
+    pub filter: Option<ListFilter>,
     /// Why; kept with the transactions, so it should name no person.
     #[serde(default)]
     pub reason: String,

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-mod acknowledgement;
 mod audit;
 #[cfg(feature = "axum")]
 pub mod axum;
@@ -47,7 +46,7 @@ mod projection;
 mod queue;
 mod raw_json;
 mod read_events;
-mod released;
+mod receipt;
 mod responses;
 mod restart;
 mod retry;
@@ -65,7 +64,6 @@ mod transaction;
 mod wait;
 mod work;
 
-pub use acknowledgement::*;
 pub use audit::*;
 pub use backup::*;
 pub use branch::fields::Branch;
@@ -94,7 +92,7 @@ pub use projection::*;
 pub use queue::*;
 pub use raw_json::*;
 pub use read_events::ReadEvents;
-pub use released::*;
+pub use receipt::*;
 pub use responses::*;
 pub use restart::*;
 pub use retry::{Retry, duration_ms};
@@ -113,10 +111,9 @@ pub use work::*;
 
 /// A transaction to run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = BeginTransaction))]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct TransactionRequest {
+pub struct BeginTransaction {
     /// The caller's name for the transaction: 1 to 64 letters, digits and `. _ - :`. The same gid
     /// with the same content is the same transaction, and gets the same answer. If absent, the node
     /// creates one.
@@ -341,7 +338,6 @@ pub struct Problem {
     pub retryable: bool,
     /// The transaction, if the problem is its outcome: for example, that it was aborted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<TransactionView>))]
     pub transaction: Option<Box<Transaction>>,
     /// Who holds the lock, if the problem is that it is held.
     #[serde(default, skip_serializing_if = "Option::is_none")]

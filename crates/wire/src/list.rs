@@ -11,9 +11,9 @@ use super::{CurrentStep, State, Waiting, not_null};
 
 /// A transaction in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = TransactionLine))]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[non_exhaustive]
-pub struct ListedTransaction {
+pub struct TransactionLine {
     /// The gid of the transaction.
     pub gid: String,
     /// What the transaction waits for, or how it ended.
@@ -49,7 +49,7 @@ pub struct ListedTransaction {
     pub queued: Option<crate::QueuedRun>,
 }
 
-impl ListedTransaction {
+impl TransactionLine {
     /// A transaction of which nothing else is known.
     pub fn new(gid: String, state: State, changed_at_ms: u64) -> Self {
         Self {
@@ -86,11 +86,11 @@ pub struct StuckAt {
 
 /// One page of a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = TransactionPage))]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[non_exhaustive]
-pub struct TransactionList {
+pub struct TransactionPage {
     /// The transactions. There may be fewer than `limit`, or none, although other pages follow.
-    pub transactions: Vec<ListedTransaction>,
+    pub transactions: Vec<TransactionLine>,
     /// The value of `after` for the next page; absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
@@ -119,11 +119,10 @@ pub enum ListOrder {
 
 /// Filters of a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema, utoipa::IntoParams), schema(as = ListFilter))]
+#[cfg_attr(feature = "openapi", derive(ToSchema, utoipa::IntoParams))]
 #[cfg_attr(feature = "openapi", into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct TransactionFilter {
+pub struct ListFilter {
     /// The name of a state, or `open` (not finished), `in-doubt` (decided or being decided, but not
     /// finished), `queued`, `stuck`, or `retrying` (a call has failed three times or more, and is
     /// repeated).

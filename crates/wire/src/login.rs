@@ -57,7 +57,6 @@ pub struct SignOn {
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct FinishSignOn {
     /// The issuer's code.
     pub code: String,

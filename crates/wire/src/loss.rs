@@ -114,7 +114,6 @@ pub struct EndedBranches {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct EndHold {
     /// Why the command is given, with the checks that were made.
     pub reason: String,

@@ -9,9 +9,9 @@ use utoipa::{
 };
 
 use super::{
-    Acknowledgement, AcknowledgementStatus, Branch, Call, Expect, KeyOp, LockMode, Permits,
-    RawJson, Receipt, ReceiptStatus, Require, ResponseRule, Retry, Scan, ShardOp, Statement,
-    StatementOptions, branch::fields::Read, retry::WithUnits, service::Whole, wait::WithReason,
+    Branch, Call, Expect, KeyOp, LockMode, Permits, RawJson, Require, ResponseRule, Retry, Scan,
+    ShardOp, Statement, StatementOptions, branch::fields::Read, retry::WithUnits, service::Whole,
+    wait::WithReason,
 };
 
 fn text(description: &str) -> Object {
@@ -82,26 +82,6 @@ impl ToSchema for Branch {
         Read::schemas(schemas);
     }
 }
-
-impl PartialSchema for Receipt {
-    fn schema() -> RefOr<Schema> {
-        Acknowledgement::schema()
-    }
-}
-
-impl ToSchema for Receipt {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        Acknowledgement::schemas(schemas);
-    }
-}
-
-impl PartialSchema for ReceiptStatus {
-    fn schema() -> RefOr<Schema> {
-        AcknowledgementStatus::schema()
-    }
-}
-
-impl ToSchema for ReceiptStatus {}
 
 impl PartialSchema for Retry {
     fn schema() -> RefOr<Schema> {

@@ -21,7 +21,6 @@ pub struct Because {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct CommitTransaction {
     /// Why the command is given.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -50,7 +49,6 @@ pub struct CommitTransaction {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct AbortTransaction {
     /// Why the command is given. It is kept with the transaction.
     #[serde(default)]
@@ -66,10 +64,9 @@ pub struct AbortTransaction {
 
 /// Declares how a branch ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = Resolve))]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct ResolveRequest {
+pub struct Resolve {
     /// The name of the branch.
     pub branch: String,
     /// How the branch ended, as the operator saw it: `committed` or `aborted`.
@@ -83,11 +80,17 @@ pub struct ResolveRequest {
     pub output: RawJson,
 }
 
+impl Resolve {
+    /// A declaration without an output.
+    pub fn new(branch: &str, outcome: Outcome, reason: &str) -> Self {
+        Self { branch: branch.into(), outcome, reason: reason.into(), output: RawJson::default() }
+    }
+}
+
 /// Moves the deadline of a run that is not decided.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Extend {
     /// By how much, such as `3d`.
     pub by: String,
@@ -147,7 +150,6 @@ pub struct Rerun {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Reschedule {
     /// The name of the branch that waits.
     pub branch: String,

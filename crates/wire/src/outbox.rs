@@ -35,7 +35,6 @@ pub enum Request {
 /// Starts a run of a saga.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Start {
     /// The name of the saga.
     #[serde(rename = "start")]
@@ -69,7 +68,6 @@ pub struct Start {
 /// Sends a signal to a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Signal {
     /// The name of the signal.
     #[serde(rename = "signal")]
@@ -84,7 +82,6 @@ pub struct Signal {
 /// Cancels a run, unless that is too late.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Cancel {
     /// The gid of the run.
     #[serde(rename = "cancel")]
@@ -97,7 +94,6 @@ pub struct Cancel {
 /// A transaction with one delivery, which has `do` or `message`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Delivery {
     /// The resource that gets it.
     #[serde(rename = "deliver")]

@@ -155,7 +155,7 @@ pub struct Concern {
     pub examples: Vec<String>,
     /// Selects exactly these transactions, in a list or a bulk command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<crate::TransactionFilter>))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<crate::ListFilter>))]
     pub filter: Option<ListFilter>,
 }
 

@@ -9,7 +9,6 @@ use utoipa::ToSchema;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct QueueOptions {
     /// Divides the runs, as in `{{input.tenant}}`; at most 256 bytes. Workers serve the keys in
     /// turn. If absent, all runs have the same key.

@@ -27,7 +27,6 @@ use super::not_null;
     `done` is about such responses.")
 )]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Responses {
     /// The call has succeeded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -146,7 +145,6 @@ impl<'de> Deserialize<'de> for ResponseRule {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Poll {
     /// The request, such as `GET /jobs/{{job.id}}`. By default, a `GET` of the first response's
     /// `Location`, which must be within the resource.

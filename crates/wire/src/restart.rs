@@ -7,13 +7,12 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{BulkDone, TransactionFilter, not_null};
+use super::{BulkDone, ListFilter, not_null};
 
 /// Runs an aborted saga again as its next try, with the same input and labels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Restart {
     /// Why; kept with the aborted run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -62,12 +61,11 @@ pub struct Restarted {
 
 /// Restarts many aborted runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = BulkRestart))]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct BulkRestartRequest {
+pub struct BulkRestart {
     /// The transactions among which the aborted runs are restarted.
-    pub filter: TransactionFilter,
+    pub filter: ListFilter,
     /// Why; kept with the aborted runs.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,

@@ -10,16 +10,15 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{
-    AckWhen, Branch, FailingStep, FindingLevel, Labels, Responses, Retry, Wait,
-    labels::read_labels, not_null, wait::is_zero,
+    AckWhen, Branch, FailingStep, FindingLevel, Responses, Retry, Wait, labels::read_labels,
+    not_null, wait::is_zero,
 };
 
 /// The definition of a saga. A version never changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = SagaDefinition))]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields, from = "read::ReadDefinition")]
-#[non_exhaustive]
-pub struct Definition {
+pub struct SagaDefinition {
     /// The name: 1 to 64 letters, digits and `. _ -`.
     pub name: String,
     /// The version, from 1. Other content needs another version.
@@ -79,7 +78,6 @@ pub struct Definition {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Defaults {
     /// For every step, reservation and delivery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -100,17 +98,12 @@ pub struct Defaults {
     /// written in a step is returned here.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub steps: BTreeMap<String, StepOptions>,
-    /// Backs `SagaDefinition::labels`, a released method of a struct that can get no field. It is
-    /// empty in a [`Definition`].
-    #[serde(skip)]
-    pub(crate) released_labels: Labels,
 }
 
 /// The options in which one step differs from its saga's defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct StepOptions {
     /// What happens when this step has used up its retries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -160,11 +153,11 @@ pub enum Compensation {
 
 /// A definition as the node stores it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = Saga))]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[non_exhaustive]
-pub struct StoredDefinition {
+pub struct Saga {
     /// The definition, as it was applied.
-    pub definition: Definition,
+    pub definition: SagaDefinition,
     /// The findings of lint. They are only warnings, because a definition with errors is not
     /// stored.
     #[serde(default)]
@@ -173,9 +166,9 @@ pub struct StoredDefinition {
     pub applied_at_ms: u64,
 }
 
-impl StoredDefinition {
+impl Saga {
     /// A version that was first applied at `applied_at_ms`.
-    pub fn new(definition: Definition, findings: Vec<SagaFinding>, applied_at_ms: u64) -> Self {
+    pub fn new(definition: SagaDefinition, findings: Vec<SagaFinding>, applied_at_ms: u64) -> Self {
         Self { definition, findings, applied_at_ms }
     }
 }
@@ -197,10 +190,9 @@ pub struct SagaLine {
 
 /// Runs a saga. The answer is the transaction, as for a transaction without a saga.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = RunSaga))]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct RunRequest {
+pub struct RunSaga {
     /// The gid of the transaction; if absent, the node creates one.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub gid: Option<String>,
@@ -269,9 +261,9 @@ pub struct SagaFinding {
 
 /// Where the runs of a saga are now, and how the last ones were decided.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = SagaRuns))]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[non_exhaustive]
-pub struct RunCounts {
+pub struct SagaRuns {
     /// The name of the saga.
     pub name: String,
     /// When the runs were counted, in milliseconds since 1970.

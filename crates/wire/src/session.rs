@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
@@ -11,7 +11,6 @@ use utoipa::ToSchema;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct SessionBranch {
     /// The name of the branch, unique in the transaction.
     pub name: String,
@@ -70,7 +69,6 @@ pub struct Session {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct TakeSessionLease {
     /// The databases at which its transactions may have sessions: at most 26. An empty list means
     /// all databases in the token's scope if one of them has `may_decide` or `session_leases`, and
@@ -122,7 +120,6 @@ pub struct SessionTemplate {
     /// Stands for the resource in the statements.
     pub letter: String,
     /// The id and the statements.
-    #[serde(serialize_with = "serialize_with_commit")]
     pub session: Session,
     /// If there are any, the resource has `may_decide`. A transaction's first session sends them
     /// instead of `prepare` and `commit`, when the second, if any, has prepared. They commit the
@@ -140,21 +137,6 @@ pub struct SessionTemplate {
     /// Faster statements, for a client that sees each statement of the application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unguarded: Option<UnguardedSession>,
-}
-
-/// Writes `commit` even if it is empty, because the Python SDK 0.4 discards a lease without it.
-fn serialize_with_commit<S: Serializer>(session: &Session, to: S) -> Result<S::Ok, S::Error> {
-    #[derive(Serialize)]
-    struct WithCommit<'a> {
-        #[serde(flatten)]
-        session: &'a Session,
-        commit: &'a [String],
-    }
-    if session.commit.is_empty() {
-        WithCommit { session, commit: &[] }.serialize(to)
-    } else {
-        session.serialize(to)
-    }
 }
 
 /// The statements of a leased session, without the guard that makes an application's own `COMMIT`
@@ -205,7 +187,6 @@ pub struct BoundStatement {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct LeasedWork {
     /// The lease's `secret`.
     pub secret: String,
@@ -223,7 +204,6 @@ pub struct LeasedWork {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct OpenLeased {
     /// As for a joinable transaction: random, and of at least 16 characters.
     pub owner: String,
@@ -236,7 +216,6 @@ pub struct OpenLeased {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ReportDecided {
     /// The lease's `gid_prefix`.
     pub gid_prefix: String,

@@ -13,9 +13,8 @@ use super::{
 
 /// The current state of a transaction.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema), schema(as = Transaction))]
-#[non_exhaustive]
-pub struct TransactionView {
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct Transaction {
     /// The gid of the transaction.
     pub gid: String,
     /// The outcome, as far as it is known.
@@ -110,7 +109,7 @@ pub struct TransactionView {
     pub erased: bool,
 }
 
-impl TransactionView {
+impl Transaction {
     /// A transaction of which nothing else is known.
     pub fn new(gid: String, outcome: Outcome, state: State) -> Self {
         Self {

@@ -25,7 +25,7 @@ mod world;
 
 use std::path::Path;
 
-use handfast_server::config::Config;
+use handfast_server::Config;
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::{

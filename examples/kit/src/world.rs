@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, fmt::Write as _, path::Path, time::Duration};
 
-use handfast_server::config::Config;
+use handfast_server::Config;
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use handfast_client::{
     Error, Handfast, Outcome,
-    wire::{Definition, RunSaga},
+    wire::{RunSaga, SagaDefinition},
 };
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Stores the definition at the node.
 pub async fn apply(node: &Handfast) -> Result<(), String> {
-    let applied = node.sagas().store(&definition()?).await;
+    let applied = node.sagas().apply(&definition()?).await;
     applied.map(drop).map_err(|e| format!("failed to apply the saga: {e}"))
 }
 
@@ -26,7 +26,7 @@ pub async fn run(node: &Handfast, gid: String, input: Value) -> Result<Outcome, 
     node.sagas().run("order", &run, PATIENCE).await
 }
 
-fn definition() -> Result<Definition, String> {
+fn definition() -> Result<SagaDefinition, String> {
     handfast_saga::parse(DEFINITION).map_err(|e| e.to_string())
 }
 
@@ -37,6 +37,6 @@ mod tests {
     /// Lint finds no errors and no warnings.
     #[test]
     fn lint_has_nothing_to_say() {
-        assert_eq!(handfast_saga::definition::lint(&definition().unwrap()), []);
+        assert_eq!(handfast_saga::lint(&definition().unwrap()), []);
     }
 }

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Arg, ArgGroup, Args, Subcommand, ValueEnum};
-use handfast_client::wire::{ListFilter, Outcome, Responses, Selection, TransactionIsolation};
+use handfast_client::wire::{ListFilter, Outcome, Responses, TransactionIsolation};
 
 use super::{Limit, Node, Reason, StartLabels, TimeRange, Wait, selection::label, time};
 
@@ -241,16 +241,20 @@ pub struct Filter {
 
 impl Filter {
     /// The filter as the client takes it.
-    pub fn into_parts(self) -> (ListFilter, Selection) {
+    pub fn into_list_filter(self) -> ListFilter {
         let Self { state, resource, saga, prefix, error, waiting, label, changed } = self;
-        let mut selection = Selection::default();
-        selection.label.extend(label.iter().map(|(name, text)| format!("{name}={text}")));
-        selection.since_ms = changed.since_ms;
-        selection.until_ms = changed.until_ms;
-        let waiting = waiting.then_some(true);
-        let filter =
-            ListFilter { state, resource, saga, prefix, error, waiting, ..ListFilter::default() };
-        (filter, selection)
+        ListFilter {
+            state,
+            resource,
+            saga,
+            prefix,
+            error,
+            waiting: waiting.then_some(true),
+            label: label.iter().map(|(name, text)| format!("{name}={text}")).collect(),
+            since_ms: changed.since_ms,
+            until_ms: changed.until_ms,
+            ..ListFilter::default()
+        }
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use handfast_node::config::warn_if_open;
 use handfast_server::{
-    config::warn_if_open,
     http::listen::ListenError,
     proxy::{KeysAt, Proxy, ProxyConfig, ProxyError, Settings},
 };

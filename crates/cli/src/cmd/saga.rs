@@ -12,10 +12,10 @@ use std::{
 
 use handfast_client::{
     Handfast, Outcome,
-    wire::{Definition, FindingLevel, RunRequest, SagaFinding, SagaLine, SuspensionRequest, Wait},
+    wire::{FindingLevel, RunSaga, SagaDefinition, SagaFinding, SagaLine, SuspensionRequest, Wait},
 };
 use handfast_node::sagas::lint;
-use handfast_saga::{Unreadable, definition};
+use handfast_saga::Unreadable;
 use serde_json::Value;
 
 use self::pending_starts::{PendingStarts, Removal};
@@ -45,12 +45,12 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
             Ok(Exit::Ok)
         }
         SagaCommand::Show { name, version } => {
-            let saga = hf()?.sagas().stored(&name, version).await?;
+            let saga = hf()?.sagas().get(&name, version).await?;
             output.data(&saga, page::saga);
             Ok(Exit::Ok)
         }
         SagaCommand::Status { name } => {
-            output.data(&hf()?.sagas().count_runs(&name).await?, status::text);
+            output.data(&hf()?.sagas().runs(&name).await?, status::text);
             Ok(Exit::Ok)
         }
         SagaCommand::Rm { name, destroy } => match name.split_once('@') {
@@ -74,22 +74,24 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
                 Some((input, Some(yaml))) => Some(typed(&hf, &name, version, input, &yaml).await?),
                 given => given.map(|(input, _)| input),
             };
-            let mut run = RunRequest::default();
-            run.gid = gid;
-            run.input = input;
-            run.version = version;
-            run.delay = delay.map(|delay| format!("{}ms", delay.as_millis()));
+            let run = RunSaga {
+                gid,
+                input,
+                version,
+                delay: delay.map(|delay| format!("{}ms", delay.as_millis())),
+                ..Default::default()
+            };
             begin(&hf, &name, run, wait.or(WAIT).filter(|wait| !wait.is_zero()), output).await
         }
         SagaCommand::Graph { what, version, tx, output: out } => {
             let svg = match (tx, what) {
-                (Some(gid), _) => definition::graph_of(&hf()?.view(&gid).await?),
+                (Some(gid), _) => handfast_saga::graph_of(&hf()?.get(&gid).await?),
                 (None, Some(what)) => {
                     let definition = match is_file(&what) {
                         true => file::parsed(Path::new(&what))?,
-                        false => hf()?.sagas().stored(&what, version).await?.definition,
+                        false => hf()?.sagas().get(&what, version).await?.definition,
                     };
-                    definition::graph(&definition).map_err(|found| cannot_run(&found))?
+                    handfast_saga::graph(&definition).map_err(|found| cannot_run(&found))?
                 }
                 (None, None) => unreachable!("the parser wants one of them"),
             };
@@ -112,16 +114,16 @@ pub(super) fn save(file: &Path, svg: &str, output: &Output) -> Result<(), Failur
 }
 
 async fn apply(hf: &Handfast, file: &Path, output: &Output) -> Result<Exit, Failure> {
-    let definition: Definition = file::parsed(file)?;
+    let definition: SagaDefinition = file::parsed(file)?;
     // The node reports only the first error.
     let errors = lint::errors(&definition, now_ms());
-    if !errors.is_empty() && !handfast_saga::definition::validate(&definition).is_empty() {
+    if !errors.is_empty() && !handfast_saga::validate(&definition).is_empty() {
         return Err(cannot_run(&errors));
     }
     // A version that is well formed may be stored already, even if no run of it could start today.
     let saga = hf
         .sagas()
-        .store(&definition)
+        .apply(&definition)
         .await
         .map_err(|error| if errors.is_empty() { error.into() } else { cannot_run(&errors) })?;
     output.data(&saga, page::applied);
@@ -179,7 +181,7 @@ async fn withdraw(
             hf.because(&destroy.reason).sagas().withdraw(name, version).await.map_err(failed)?;
         let mut text = format!("{name}@{version} is withdrawn; its runs go on");
         // The withdrawal is done, so a failure of this read does not fail the command.
-        if let Ok(last) = hf.sagas().stored(name, None).await {
+        if let Ok(last) = hf.sagas().get(name, None).await {
             text = format!("{text}, and starts by name get version {}", last.definition.version);
         }
         output.data(&saga, |_| text.clone());
@@ -194,7 +196,7 @@ async fn withdraw(
 
 /// The warnings that need the settings of a node; none if no node answers, because lint also runs
 /// where there is none.
-async fn call_limits(hf: Option<Handfast>, definition: &Definition) -> Vec<SagaFinding> {
+async fn call_limits(hf: Option<Handfast>, definition: &SagaDefinition) -> Vec<SagaFinding> {
     let sets_limits = !handfast_saga::call_limits(definition, |_| Some(0)).is_empty();
     let Some(hf) = hf.filter(|_| sets_limits) else { return Vec::new() };
     let Ok(Ok(resources)) = tokio::time::timeout(NODE_WITHIN, hf.resources()).await else {
@@ -210,7 +212,7 @@ async fn lint(
     strict: bool,
     output: &Output,
 ) -> Result<Exit, Failure> {
-    let findings = match file::described::<Definition>(file)? {
+    let findings = match file::described::<SagaDefinition>(file)? {
         Ok(definition) => {
             [lint::findings(&definition, now_ms()), call_limits(hf, &definition).await].concat()
         }
@@ -242,7 +244,7 @@ async fn typed(
     yaml: &str,
 ) -> Result<Value, Failure> {
     if has_typed_values(&input)
-        && let Some(schema) = hf.sagas().stored(name, version).await?.definition.input
+        && let Some(schema) = hf.sagas().get(name, version).await?.definition.input
     {
         handfast_saga::texts_by_schema(&mut input, yaml, &schema);
     }
@@ -261,17 +263,17 @@ fn has_typed_values(value: &Value) -> bool {
 async fn begin(
     hf: &Handfast,
     name: &str,
-    mut run: RunRequest,
+    mut run: RunSaga,
     wait: Option<Duration>,
     output: &Output,
 ) -> Result<Exit, Failure> {
     let Some(within) = wait else {
         run.wait = Some(Wait::None);
-        let outcome = hf.sagas().run_request(name, &run, Duration::ZERO).await?;
+        let outcome = hf.sagas().run(name, &run, Duration::ZERO).await?;
         return Ok(tx::tell_started(hf, outcome, output).await);
     };
     let deadline = Instant::now() + within;
-    let mut outcome = hf.sagas().run_request(name, &run, within).await?;
+    let mut outcome = hf.sagas().run(name, &run, within).await?;
     if let Outcome::Unknown(unknown) = &outcome {
         let left = deadline.saturating_duration_since(Instant::now());
         outcome = hf.wait(&unknown.gid.clone(), left).await?;

@@ -4,10 +4,10 @@ pub mod development;
 
 use std::fmt::Display;
 
+use handfast_node::config::Source;
 use handfast_server::{
     Reloader,
     cluster::{self, ClusterError},
-    config::Source,
     serve_for_development, serve_reloading,
 };
 use tokio::signal::unix::{SignalKind, signal};

@@ -6,10 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use handfast_server::{
-    config::{TlsFiles, warn_if_open},
-    shard::{self, Remote, ShardConfig},
-};
+use handfast_node::config::{TlsFiles, warn_if_open};
+use handfast_server::shard::{self, Remote, ShardConfig};
 
 use super::token;
 use crate::{

@@ -11,7 +11,6 @@ use super::{client, workers::queue_table};
 use crate::{
     args::Node,
     exit::{Exit, Failure},
-    legacy,
     output::{Output, clean, span, table},
 };
 
@@ -118,7 +117,7 @@ fn title(concern: &Concern) -> String {
         ConcernKind::GroupBlocked => format!("BLOCKED: group {at}"),
         ConcernKind::Loop => format!("LOOPS stopped in group {at}: {count}"),
         // The flow reads on, and its other runs are not held up.
-        ConcernKind::FlowBlocked if legacy::action_fails(concern) => {
+        ConcernKind::FlowBlocked if concern.action_fails => {
             format!("ACTION FAILS for a run of flow {at}")
         }
         ConcernKind::FlowBlocked => format!("BLOCKED: flow {at}"),

@@ -1,7 +1,8 @@
 //! `handfast store`: the PostgreSQL of a cluster.
 
+use handfast_node::config::StoreConfig;
 use handfast_postgres::{StoreSettings, schema_sql};
-use handfast_server::{cluster::store_settings, config::StoreConfig};
+use handfast_server::cluster::store_settings;
 
 use crate::{
     args::{Store, StoreAt, StoreCommand},

@@ -13,7 +13,7 @@ mod word;
 
 use handfast_client::{
     Handfast, NotDone, Outcome, Unknown,
-    wire::{self, Branch, TransactionView},
+    wire::{self, Branch, Transaction},
 };
 
 use self::{list::waits_for, word::Word};
@@ -35,18 +35,17 @@ pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
             return list::run(&hf, filter, limit.most().try_into().ok(), output).await;
         }
         TxCommand::Show { gid, graph } => {
-            let transaction = hf.view(&gid).await?;
+            let transaction = hf.get(&gid).await?;
             if let Some(file) = graph {
-                saga::save(&file, &handfast_saga::definition::graph_of(&transaction), output)?;
+                saga::save(&file, &handfast_saga::graph_of(&transaction), output)?;
             }
             show_detailed(&transaction, output);
             return Ok(Exit::Ok);
         }
         TxCommand::Begin { file, gid, wait, isolation, labels } => {
             let mut request = begin::request(&file, gid, isolation)?;
-            let hf =
-                hf.with_labels(std::mem::take(&mut request.labels).into_iter().chain(labels.pairs));
-            return begin::run(&hf, request.into(), wait, output).await;
+            request.labels.extend(labels.pairs);
+            return begin::run(&hf, request, wait, output).await;
         }
         TxCommand::Restart(wanted) => return restart::run(&hf, wanted, output).await,
         TxCommand::Erase { whom, reason } => return erase::run(&hf, whom, reason, output).await,
@@ -97,17 +96,17 @@ pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
 
 /// Shows the response to a command, which has no details.
 fn show(transaction: &wire::Transaction, output: &Output) {
-    output.data(transaction, |t| show::page(&t.clone().into(), false, now_ms()));
+    output.data(transaction, |t| show::page(t, false, now_ms()));
 }
 
-fn show_detailed(transaction: &TransactionView, output: &Output) {
+fn show_detailed(transaction: &Transaction, output: &Output) {
     output.data(transaction, |t| show::page(t, true, now_ms()));
 }
 
 async fn add(hf: &Handfast, gid: &str, branch: Branch, output: &Output) -> Result<Exit, Failure> {
     let outcome = match hf.opened(gid).add(branch).await {
         Ok(_) => {
-            show_detailed(&hf.view(gid).await?, output);
+            show_detailed(&hf.get(gid).await?, output);
             return Ok(Exit::Ok);
         }
         Err(NotDone::Aborted(abort)) => Outcome::Aborted(*abort),
@@ -128,7 +127,7 @@ pub(super) async fn tell_started(hf: &Handfast, outcome: Outcome, output: &Outpu
         format!(
             "{}\n\nIt has started. This command has not waited for the outcome: see `handfast tx \
              show {}`, or use --wait.",
-            show::page(&taken.clone().into(), false, now_ms()).trim_end(),
+            show::page(taken, false, now_ms()).trim_end(),
             taken.gid
         )
     });
@@ -148,9 +147,9 @@ async fn tell_taken(hf: &Handfast, outcome: Outcome, output: &Output) -> Exit {
 /// As [`tell`], for a start. A start that is repeated after a restart shows the newest try.
 pub(super) async fn tell_of_start(hf: &Handfast, outcome: Outcome, output: &Output) -> Exit {
     if let Some(answered) = outcome.transaction() {
-        let mut present = hf.view(&answered.gid).await.ok();
+        let mut present = hf.get(&answered.gid).await.ok();
         while let Some(next) = present.as_ref().and_then(|it| it.restarted_as.clone()) {
-            present = hf.view(&next).await.ok();
+            present = hf.get(&next).await.ok();
         }
         show_present(answered, present, output);
     }
@@ -166,13 +165,13 @@ async fn tell(
     aborted: Exit,
 ) -> Exit {
     if let Some(answered) = outcome.transaction() {
-        show_present(answered, hf.view(&answered.gid).await.ok(), output);
+        show_present(answered, hf.get(&answered.gid).await.ok(), output);
     }
     exit_of(outcome, output, committed, aborted)
 }
 
 /// Shows the present state of the branches, if it could be read. Only the answer has the rows.
-fn show_present(answered: &wire::Transaction, present: Option<TransactionView>, output: &Output) {
+fn show_present(answered: &wire::Transaction, present: Option<Transaction>, output: &Output) {
     let Some(mut present) = present else { return show(answered, output) };
     present.results.clone_from(&answered.results);
     show_detailed(&present, output);

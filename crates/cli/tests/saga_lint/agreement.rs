@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use handfast_client::wire::{Definition, FindingLevel};
+use handfast_client::wire::{FindingLevel, SagaDefinition};
 use handfast_node::sagas::lint;
 use handfast_saga::Schema;
 use serde_json::{Value, json};
@@ -32,10 +32,10 @@ const EXPECTED_CODES: [&str; 15] = [
 
 /// Sends a run of a definition as a transaction, so that the definition need not be stored.
 /// Returns the node's response, or why no request can be made.
-fn start(world: &World, definition: &Definition, gid: &str) -> Result<Value, String> {
+fn start(world: &World, definition: &SagaDefinition, gid: &str) -> Result<Value, String> {
     let schema = Schema::compile_stored(definition).map_err(|it| it.message)?;
     let (gid, input) = (Some(gid.into()), Some(definitions::input()));
-    let run = handfast_saga::definition::begin(definition, &schema, gid, input);
+    let run = handfast_saga::begin(definition, &schema, gid, input);
     let mut run = json!(run.map_err(|errors| format!("{errors:?}"))?);
     run["wait"] = "none".into();
     Ok(world.node.send("POST /v1/transactions", &run.to_string()).unwrap().body)
@@ -45,12 +45,12 @@ fn start(world: &World, definition: &Definition, gid: &str) -> Result<Value, Str
 fn difference(
     world: &World,
     text: &str,
-    definition: &Definition,
+    definition: &SagaDefinition,
     errors: &[String],
 ) -> Option<String> {
     let call = format!("PUT /v1/sagas/{}", definition.name);
     let response = world.node.send(&call, text).unwrap();
-    let found = handfast_saga::definition::lint(definition);
+    let found = handfast_saga::lint(definition);
     let has_own_errors = found.iter().any(|it| it.level == FindingLevel::Error);
     match (errors.first(), response.status) {
         // A valid request is refused only for its gid, so nothing runs.

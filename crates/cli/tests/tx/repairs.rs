@@ -8,7 +8,8 @@ use crate::{node::node_says, run};
 #[test]
 fn a_stuck_time_is_edited_without_the_calls() {
     let branches = json!([{ "name": "tell", "resource": "svc", "kind": "deliver", "id": "hf1_1",
-        "state": "stuck", "last_answer": "bad_time: `until`: \"soon\" is not a time" }]);
+        "state": "stuck", "last_answer": "bad_time: `until`: \"soon\" is not a time",
+        "failed_rule": "until" }]);
     let (url, asked) = node_says(vec![(200, transaction("committed", "committing", branches))]);
     let (_, out, _) = run(&["tx", "show", "o-1", "--server", &url]);
     holds(&out, &["handfast tx edit o-1 tell --until '…' --reason '…'"]);

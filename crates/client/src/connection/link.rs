@@ -19,7 +19,7 @@ use crate::{
     Error, Handfast, Shard,
     edition::{self, EDITION},
     transactions::strings::{Strings, untagged},
-    wire::{Extended, Labels},
+    wire::Labels,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -226,19 +226,6 @@ impl Link {
         self.parsed(self.call(Method::GET, path, None, self.timeout).await)
     }
 
-    /// Parses the response twice, because a flattened type cannot keep JSON as it is written.
-    pub async fn read_extended<B: DeserializeOwned, X: DeserializeOwned>(
-        &self,
-        path: String,
-    ) -> Result<Extended<B, X>, Error> {
-        let body = self.read_body(path).await?;
-        Ok(Extended { base: self.parse_body(&body)?, extra: self.parse_body(&body)? })
-    }
-
-    pub async fn read_body(&self, path: String) -> Result<Bytes, Error> {
-        Ok(self.succeeded(self.call(Method::GET, path, None, self.timeout).await)?.body)
-    }
-
     /// Checks that `path` is answered with success. Makes one attempt at each address.
     pub async fn probe(&self, path: &str) -> Result<(), Error> {
         let call = self.call(Method::GET, path.into(), None, Duration::ZERO).await;
@@ -323,7 +310,7 @@ impl Link {
         self.parse_body(&self.succeeded(call)?.body)
     }
 
-    pub fn parse_body<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T, Error> {
+    fn parse_body<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T, Error> {
         handfast_wire::from_node(body)
             .map_err(|e| Error::NotHandfast { url: self.url(), why: e.to_string() })
     }

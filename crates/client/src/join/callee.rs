@@ -68,17 +68,6 @@ impl Callee {
         self.0.start_saga(branch, saga, run)
     }
 
-    /// As [`Open::start_saga_with_labels`].
-    pub fn start_saga_with_labels<N: Into<String>, T: Into<String>>(
-        &self,
-        branch: &str,
-        saga: &str,
-        run: &RunSaga,
-        labels: impl IntoIterator<Item = (N, T)>,
-    ) -> Adding<'_> {
-        self.0.start_saga_with_labels(branch, saga, run, labels)
-    }
-
     /// As [`Open::message`].
     pub fn message(&self, branch: &str, resource: &str, message: Message) -> Adding<'_> {
         self.0.message(branch, resource, message)
@@ -102,15 +91,6 @@ impl Callee {
     /// As [`Open::headers_for`].
     pub fn headers_for(&self, method: &Method) -> Result<HeaderMap, Error> {
         self.0.headers_for(method)
-    }
-
-    /// As [`headers_for`](Self::headers_for), without the method.
-    ///
-    /// # Errors
-    /// As [`Open::headers_for`].
-    #[deprecated = "a POST that a redirect turns into a GET can count as joined: use `headers_for`"]
-    pub fn headers(&self) -> Result<HeaderMap, Error> {
-        self.0.begin_call()
     }
 
     /// Notes the branches of a third service, to report them to the caller.

@@ -35,17 +35,8 @@ impl Open {
         Ok(headers)
     }
 
-    /// As [`headers_for`](Self::headers_for), without the method.
-    ///
-    /// # Errors
-    /// As [`Open::headers_for`].
-    #[deprecated = "a POST that a redirect turns into a GET can count as joined: use `headers_for`"]
-    pub fn headers(&self) -> Result<HeaderMap, Error> {
-        self.begin_call()
-    }
-
     /// Counts a call, and returns its ticket and trace context.
-    pub(super) fn begin_call(&self) -> Result<HeaderMap, Error> {
+    fn begin_call(&self) -> Result<HeaderMap, Error> {
         let ticket = match &*self.role {
             Role::Opener { ticket: Some(ticket), .. } => ticket,
             Role::Callee(header) => &header.ticket,

@@ -7,7 +7,7 @@ use hyper::Method;
 use crate::{
     Error, Handfast,
     connection::link::json,
-    wire::{BulkDone, Erase, TransactionFilter},
+    wire::{BulkDone, Erase, ListFilter},
 };
 
 /// The node overwrites its files before it responds.
@@ -43,8 +43,7 @@ impl Handfast {
     /// [`Error::NotFound`]: there is no such run. [`Error::NoAnswer`]: data may be left, so repeat
     /// the call.
     pub async fn erase_run(&self, gid: &str, reason: &str) -> Result<Erasure, Error> {
-        let mut wanted = Erase::default();
-        wanted.gid = Some(gid.into());
+        let wanted = Erase { gid: Some(gid.into()), ..Default::default() };
         self.erase_pages(wanted, reason).await
     }
 
@@ -62,10 +61,11 @@ impl Handfast {
         if labels.is_empty() || labels.iter().any(|(_, text)| text.is_empty()) {
             return Err(Error::Setup("an erasure needs a label, and a text for each".into()));
         }
-        let mut filter = TransactionFilter::default();
-        filter.label = labels.iter().map(|(name, text)| format!("{name}={text}")).collect();
-        let mut wanted = Erase::default();
-        wanted.filter = Some(filter);
+        let filter = ListFilter {
+            label: labels.iter().map(|(name, text)| format!("{name}={text}")).collect(),
+            ..Default::default()
+        };
+        let wanted = Erase { filter: Some(filter), ..Default::default() };
         self.erase_pages(wanted, reason).await
     }
 

@@ -13,9 +13,8 @@ use crate::{
         link::{escape, json},
     },
     wire::{
-        self, Because, Bulk, BulkDone, BulkEdit, BulkEditRequest, BulkRequest, BulkResolve,
-        BulkResolveRequest, BulkRestart, BulkRestartRequest, BulkRestarted, DryRun, Edit,
-        Reconcile, Reconciled, Rerun, Resolve, Restart, Restarted, RetryNow, Selection,
+        self, Because, Bulk, BulkDone, BulkEdit, BulkResolve, BulkRestart, BulkRestarted, DryRun,
+        Edit, Reconcile, Reconciled, Rerun, Resolve, Restart, Restarted, RetryNow,
     },
 };
 
@@ -32,26 +31,6 @@ pub enum Command {
     Resolve(Resolve),
     /// Gives a branch other calls.
     Edit(Box<Edit>),
-}
-
-/// A command to many transactions, for [`Handfast::command_all`].
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub enum BulkCommand {
-    /// As [`Handfast::commit_all`].
-    Commit(Bulk),
-    /// As [`Handfast::abort_all`].
-    Abort(Bulk),
-    /// As [`Handfast::retry_all`].
-    Retry(Bulk),
-    /// As [`Handfast::rerun_all`].
-    Rerun(Bulk),
-    /// As [`Handfast::edit_all`].
-    Edit(Box<BulkEdit>),
-    /// As [`Handfast::resolve_all`].
-    Resolve(BulkResolve),
-    /// As [`Handfast::extend`], with the reason of the [`Bulk`].
-    Extend(Bulk, wire::Extend),
 }
 
 impl Handfast {
@@ -141,7 +120,8 @@ impl Handfast {
     /// Declares how a branch ended, as an operator saw it at the participant.
     ///
     /// # Errors
-    /// The node did not confirm the command. It is safe to send it again.
+    /// A later branch would lack a value of the step's `output`, or the node did not confirm the
+    /// command. It is safe to send it again.
     pub async fn resolve(&self, gid: &str, resolve: &Resolve) -> Result<wire::Transaction, Error> {
         self.told(gid, "resolve", resolve).await
     }
@@ -222,31 +202,6 @@ impl Handfast {
         self.asked(format!("{}?dry_run=true", word(gid, "extend")), json(extend)).await
     }
 
-    /// As [`resolve`](Self::resolve), and can give a step the output that later branches use.
-    ///
-    /// # Errors
-    /// A later branch would lack a value, or the node did not confirm the command. It is safe to
-    /// send it again.
-    pub async fn resolve_with(
-        &self,
-        gid: &str,
-        resolve: &wire::ResolveRequest,
-    ) -> Result<wire::Transaction, Error> {
-        self.told(gid, "resolve", resolve).await
-    }
-
-    /// Returns what [`resolve_with`](Self::resolve_with) would do. Nothing happens.
-    ///
-    /// # Errors
-    /// The command would be refused, or the node did not answer.
-    pub async fn dry_resolve_with(
-        &self,
-        gid: &str,
-        resolve: &wire::ResolveRequest,
-    ) -> Result<DryRun, Error> {
-        self.asked(format!("{}?dry_run=true", word(gid, "resolve")), json(resolve)).await
-    }
-
     /// Returns what [`resolve_anyway`](Self::resolve_anyway) would do. Nothing happens.
     ///
     /// # Errors
@@ -296,8 +251,7 @@ impl Handfast {
     /// # Errors
     /// The node did not confirm the command. It is safe to send it again.
     pub async fn resume_moved(&self, reason: &str) -> Result<wire::Loss, Error> {
-        let mut command = wire::EndHold::default();
-        (command.reason, command.moved) = (reason.into(), true);
+        let command = wire::EndHold { reason: reason.into(), moved: true };
         self.asked("/v1/loss:resume".into(), json(&command)).await
     }
 
@@ -369,46 +323,12 @@ impl Handfast {
         self.send_bulk("resolve", json(bulk)).await
     }
 
-    /// Gives a command to one page of the transactions that match both its filter and `selection`.
+    /// Moves the deadlines of many runs.
     ///
     /// # Errors
     /// As [`commit_all`](Self::commit_all).
-    pub async fn command_all(
-        &self,
-        command: &BulkCommand,
-        selection: &Selection,
-    ) -> Result<BulkDone, Error> {
-        let plain = |bulk: &Bulk| {
-            let mut request = BulkRequest::from(bulk.clone());
-            request.filter = selection.with(bulk.filter.clone());
-            json(&request)
-        };
-        let (verb, body) = match command {
-            BulkCommand::Commit(bulk) => ("commit", plain(bulk)),
-            BulkCommand::Abort(bulk) => ("abort", plain(bulk)),
-            BulkCommand::Retry(bulk) => ("retry", plain(bulk)),
-            BulkCommand::Rerun(bulk) => ("rerun", plain(bulk)),
-            BulkCommand::Edit(bulk) => {
-                let mut request = BulkEditRequest::from(BulkEdit::clone(bulk));
-                request.filter = selection.with(bulk.filter.clone());
-                ("edit", json(&request))
-            }
-            BulkCommand::Resolve(bulk) => {
-                let mut request = BulkResolveRequest::from(bulk.clone());
-                request.filter = selection.with(bulk.filter.clone());
-                ("resolve", json(&request))
-            }
-            BulkCommand::Extend(bulk, extend) => {
-                let mut request = wire::BulkExtend::default();
-                request.filter = selection.with(bulk.filter.clone());
-                request.by.clone_from(&extend.by);
-                request.reason.clone_from(&bulk.reason);
-                request.outlast_barriers = extend.outlast_barriers;
-                request.dry_run = bulk.dry_run;
-                ("extend", json(&request))
-            }
-        };
-        self.send_bulk(verb, body).await
+    pub async fn extend_all(&self, bulk: &wire::BulkExtend) -> Result<BulkDone, Error> {
+        self.send_bulk("extend", json(bulk)).await
     }
 
     /// Begins the next try of an aborted saga, with its input and labels. At most one try commits.
@@ -429,19 +349,13 @@ impl Handfast {
         self.asked(format!("{}?dry_run=true", word(gid, "restart")), json(restart)).await
     }
 
-    /// Restarts one page of the aborted sagas that match both the filter and `selection`. Runs that
-    /// have a caution are left out.
+    /// Restarts one page of the aborted sagas that match the filter. Runs that have a caution are
+    /// left out.
     ///
     /// # Errors
     /// As [`commit_all`](Self::commit_all).
-    pub async fn restart_all(
-        &self,
-        bulk: &BulkRestart,
-        selection: &Selection,
-    ) -> Result<BulkRestarted, Error> {
-        let mut request = BulkRestartRequest::from(bulk.clone());
-        request.filter = selection.with(bulk.filter.clone());
-        let body = json(&request);
+    pub async fn restart_all(&self, bulk: &BulkRestart) -> Result<BulkRestarted, Error> {
+        let body = json(bulk);
         self.link.parsed(self.link.post_slow_once("/v1/transactions:restart".into(), body).await)
     }
 

@@ -24,8 +24,7 @@ impl<I> SagaRef<I> for str {}
 
 impl<I> Startable<I> for str {
     fn new_start(&self, _: Option<&RawJson>) -> Result<Start, Error> {
-        let mut start = Start::default();
-        start.saga = self.into();
+        let start = Start { saga: self.into(), ..Default::default() };
         Ok(start)
     }
 }

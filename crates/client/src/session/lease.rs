@@ -161,8 +161,8 @@ impl Leases {
         if let Some(failure) = failure.as_ref().filter(|failure| failure.at > since) {
             return Err(failure.error(link));
         }
-        let mut wanted = TakeSessionLease::default();
-        wanted.deadline_ms = Some(demand.deadline_ms);
+        let wanted =
+            TakeSessionLease { deadline_ms: Some(demand.deadline_ms), ..Default::default() };
         let path = "/v1/session-leases".into();
         let within = Duration::from_millis(TRANSACTION_TIMEOUT_MS);
         let call = link.call_within(Method::POST, path, Some(json(&wanted)), within).await;
@@ -244,10 +244,11 @@ impl Lease {
 
     async fn send_report(self: Arc<Self>, link: Link) {
         tokio::time::sleep(REPORT_AFTER).await;
-        let mut report = ReportDecided::default();
-        report.gid_prefix.clone_from(&self.terms.gid_prefix);
-        report.secret.clone_from(&self.terms.secret);
-        report.decided = std::mem::take(&mut *self.unreported.lock());
+        let report = ReportDecided {
+            gid_prefix: self.terms.gid_prefix.clone(),
+            secret: self.terms.secret.clone(),
+            decided: std::mem::take(&mut *self.unreported.lock()),
+        };
         let path = "/v1/session-leases:report".into();
         // If this fails, the node finds the commits by their marks.
         link.call(Method::POST, path, Some(json(&report)), REPORT_WITHIN).await;

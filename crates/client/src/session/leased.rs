@@ -139,9 +139,11 @@ impl Open {
         let secret = u128::from_be_bytes(std::array::from_fn(|at| hash[at]));
         let ticket = Some(Ticket::new(&gid, &format!("{secret:032x}")));
         let role = Role::Opener { owner: Some(owner), ticket, ack: begin.ack };
-        let mut work = LeasedWork::default();
-        work.secret.clone_from(&terms.secret);
-        work.deadline = ms(lease.arrived.elapsed()) + terms.deadline_ms;
+        let work = LeasedWork {
+            secret: terms.secret.clone(),
+            deadline: ms(lease.arrived.elapsed()) + terms.deadline_ms,
+            ..Default::default()
+        };
         let state = Mutex::new(State { stage: Stage::Leased, work });
         let (runtime, turn) = (Handle::current(), tokio::sync::Mutex::default());
         let mut open = Self::new(handfast.clone(), gid, role);

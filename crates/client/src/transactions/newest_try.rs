@@ -65,14 +65,14 @@ impl Handfast {
         tries: Tries,
     ) -> Result<Outcome, Error> {
         for _ in 0..TRIES_MAX {
-            let view = match self.view(newest).await {
+            let view = match self.get(newest).await {
                 // The try may not have begun yet, or may have committed and be forgotten.
                 Err(Error::NotFound(_)) if newest.as_str() != gid => break,
                 read => read?,
             };
             let retried_as = view.later_try.clone().filter(|_| tries == Tries::All);
             let next = view.restarted_as.clone().or(retried_as);
-            let outcome = Outcome::of(view.into(), self.ask_at(newest));
+            let outcome = Outcome::of(view, self.ask_at(newest));
             let Some(next) = next.filter(|_| outcome.is_aborted()) else { return Ok(outcome) };
             *newest = next;
         }

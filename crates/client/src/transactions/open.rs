@@ -18,7 +18,7 @@ use crate::{
     session::{kept::Keeper, leased::Leased},
     wire::{
         self, AbortTransaction, AckWhen, BeginTransaction, Branch, Call, CommitTransaction, KeyOp,
-        Labels, Message, RunSaga,
+        Message, RunSaga,
         join::{JoinHeader, Ticket},
     },
 };
@@ -171,19 +171,7 @@ impl Open {
     /// Starts a stored saga if and only if the transaction commits; its run appears shortly after.
     /// `run` needs a gid, and takes no `wait` or `ack`. Its plain strings are always literal.
     pub fn start_saga(&self, branch: &str, saga: &str, run: &RunSaga) -> Adding<'_> {
-        self.add(start::literal_branch(branch, saga, run, &Labels::new()))
-    }
-
-    /// As [`start_saga`](Self::start_saga), with labels for the started run. Their texts are
-    /// literal, and replace the definition's labels of the same names.
-    pub fn start_saga_with_labels<N: Into<String>, T: Into<String>>(
-        &self,
-        branch: &str,
-        saga: &str,
-        run: &RunSaga,
-        labels: impl IntoIterator<Item = (N, T)>,
-    ) -> Adding<'_> {
-        self.add(start::literal_branch(branch, saga, run, &start::collect_labels(labels)))
+        self.add(start::literal_branch(branch, saga, run))
     }
 
     /// Adds a message that is sent after the decision to commit, and repeated until it arrives.
@@ -279,9 +267,11 @@ impl Open {
             return Ok(outcome);
         }
         self.leave_kept().boxed().await;
-        let mut abort = AbortTransaction::default();
-        abort.leased = self.leased.as_ref().and_then(|leased| leased.end());
-        (abort.reason, abort.retryable) = (reason.into(), self.progress.lock().has_conflict);
+        let abort = AbortTransaction {
+            leased: self.leased.as_ref().and_then(|leased| leased.end()),
+            reason: reason.into(),
+            retryable: self.progress.lock().has_conflict,
+        };
         self.decide("abort", &abort, Duration::ZERO).await
     }
 

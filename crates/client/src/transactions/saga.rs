@@ -9,10 +9,7 @@ use super::start;
 use crate::{
     Error, Handfast, Outcome,
     connection::link::{escape, json},
-    wire::{
-        Definition, Extended, RunCounts, RunRequest, RunSaga, Saga, SagaDefinition, SagaLine,
-        SagaRuns, SagaRunsDetails, StoredDefinition, Wait,
-    },
+    wire::{RunSaga, Saga, SagaDefinition, SagaLine, SagaRuns, Wait},
 };
 
 /// The sagas that a node keeps.
@@ -47,14 +44,6 @@ impl Sagas {
     /// If the node did not answer, the definition may or may not be stored; it is safe to apply it
     /// again.
     pub async fn apply(&self, definition: &SagaDefinition) -> Result<Saga, Error> {
-        self.store(&definition.clone().into()).await.map(Into::into)
-    }
-
-    /// As [`apply`](Self::apply), for a definition that can have every option.
-    ///
-    /// # Errors
-    /// As for [`apply`](Self::apply).
-    pub async fn store(&self, definition: &Definition) -> Result<StoredDefinition, Error> {
         let link = &self.handfast.link;
         let path = format!("/v1/sagas/{}", escape(&definition.name));
         link.parsed(link.call(Method::PUT, path, Some(json(definition)), link.timeout).await)
@@ -68,23 +57,11 @@ impl Sagas {
         self.handfast.link.read("/v1/sagas".into()).await
     }
 
-    /// One version of a saga; the last one if `version` is `None`. It lacks the saga's `queue`.
+    /// One version of a saga; the last one if `version` is `None`.
     ///
     /// # Errors
     /// [`Error::NotFound`]: there is no such saga or version.
     pub async fn get(&self, name: &str, version: Option<u32>) -> Result<Saga, Error> {
-        self.stored(name, version).await.map(Into::into)
-    }
-
-    /// As [`get`](Self::get), with every option of the definition.
-    ///
-    /// # Errors
-    /// As for [`get`](Self::get).
-    pub async fn stored(
-        &self,
-        name: &str,
-        version: Option<u32>,
-    ) -> Result<StoredDefinition, Error> {
         let version = version.map(|version| format!("?version={version}")).unwrap_or_default();
         self.handfast.link.read(format!("/v1/sagas/{}{version}", escape(name))).await
     }
@@ -129,8 +106,8 @@ impl Sagas {
         self.dry_delete(&format!("{name}@{version}")).await
     }
 
-    /// How many runs are at each branch now, and where the last ones failed. The counts may be a
-    /// second old.
+    /// How many runs are at each branch now, where the last ones failed, and which steps fail most
+    /// often. The counts may be a second old.
     ///
     /// # Errors
     /// [`Error::NotFound`]: there is no such saga.
@@ -138,27 +115,9 @@ impl Sagas {
         self.handfast.link.read(format!("/v1/sagas/{}/runs", escape(name))).await
     }
 
-    /// As [`runs`](Self::runs), with the steps that fail most often.
-    ///
-    /// # Errors
-    /// As [`runs`](Self::runs).
-    pub async fn count_runs(&self, name: &str) -> Result<RunCounts, Error> {
-        self.handfast.link.read(format!("/v1/sagas/{}/runs", escape(name))).await
-    }
-
-    /// As [`count_runs`](Self::count_runs), in two parts.
-    ///
-    /// # Errors
-    /// As [`runs`](Self::runs).
-    pub async fn runs_detailed(
-        &self,
-        name: &str,
-    ) -> Result<Extended<SagaRuns, SagaRunsDetails>, Error> {
-        self.handfast.link.read_extended(format!("/v1/sagas/{}/runs", escape(name))).await
-    }
-
     /// Runs a saga. Without a gid, it gets a new one. The same gid with the same input is the same
-    /// transaction, as [`Transaction::run`](crate::Transaction::run) guarantees.
+    /// transaction, as [`Transaction::run`](crate::Transaction::run) guarantees. Its labels replace
+    /// the client's labels of the same names.
     ///
     /// `patience` is the time that the saga may take; the client's own timeout is added. If there
     /// is no answer by then, the outcome is unknown.
@@ -169,20 +128,6 @@ impl Sagas {
         &self,
         name: &str,
         run: &RunSaga,
-        patience: Duration,
-    ) -> Result<Outcome, Error> {
-        self.run_request(name, &run.clone().into(), patience).await
-    }
-
-    /// As [`run`](Self::run), for a request that can have every option, such as a delay. Its labels
-    /// replace the client's labels of the same names.
-    ///
-    /// # Errors
-    /// The transaction did not start, so nothing of it can happen.
-    pub async fn run_request(
-        &self,
-        name: &str,
-        run: &RunRequest,
         patience: Duration,
     ) -> Result<Outcome, Error> {
         start::check_not_in_block(name)?;
@@ -209,14 +154,14 @@ impl Sagas {
 }
 
 /// The request with those labels of the client that it does not replace.
-pub(crate) fn with_client_labels(hf: &Handfast, run: &RunRequest) -> Result<RunRequest, Error> {
+pub(crate) fn with_client_labels(hf: &Handfast, run: &RunSaga) -> Result<RunSaga, Error> {
     let mut request = run.clone();
-    request.labels = hf.with_labels(&run.labels).start_labels()?;
+    request.labels = hf.start_labels(&run.labels)?;
     Ok(request)
 }
 
 /// The body of the request that starts a run under this gid.
-fn body_with_gid(run: &RunRequest, gid: String) -> Bytes {
+fn body_with_gid(run: &RunSaga, gid: String) -> Bytes {
     let mut request = run.clone();
     request.gid = Some(gid);
     json(&request)

@@ -6,7 +6,7 @@ use tokio::task::futures::TaskLocalFuture;
 use super::strings;
 use crate::{
     Error, Handfast, Value, path_segment,
-    wire::{Branch, Call, Labels, RunSaga, header},
+    wire::{Branch, Call, RunSaga, header},
 };
 
 tokio::task_local! {
@@ -51,36 +51,11 @@ pub fn start_branch(branch: &str, saga: &str, run: &RunSaga) -> Branch {
     branch_with_body(branch, saga, json!(run))
 }
 
-/// As [`start_branch`], with labels that replace the started saga's labels of the same names. Their
-/// texts are templates too.
-pub fn start_branch_with_labels<N: Into<String>, T: Into<String>>(
-    branch: &str,
-    saga: &str,
-    run: &RunSaga,
-    labels: impl IntoIterator<Item = (N, T)>,
-) -> Branch {
-    branch_with_body(branch, saga, body_of(run, &collect_labels(labels)))
-}
-
-pub(crate) fn collect_labels<N: Into<String>, T: Into<String>>(
-    labels: impl IntoIterator<Item = (N, T)>,
-) -> Labels {
-    labels.into_iter().map(|(name, text)| (name.into(), text.into())).collect()
-}
-
 /// A start whose plain strings arrive unchanged, as those of [`Sagas::run`](crate::Sagas::run) do.
-pub(crate) fn literal_branch(branch: &str, saga: &str, run: &RunSaga, labels: &Labels) -> Branch {
-    let mut body = body_of(run, labels);
+pub(crate) fn literal_branch(branch: &str, saga: &str, run: &RunSaga) -> Branch {
+    let mut body = json!(run);
     strings::make_literal(&mut body);
     branch_with_body(branch, saga, body)
-}
-
-fn body_of(run: &RunSaga, labels: &Labels) -> Value {
-    let mut body = json!(run);
-    if !labels.is_empty() {
-        body["labels"] = json!(labels);
-    }
-    body
 }
 
 fn branch_with_body(branch: &str, saga: &str, body: Value) -> Branch {

@@ -12,8 +12,8 @@ use super::{block, retries, start};
 use crate::{
     Error, Handfast, NotDone, Open, Outcome, Ran, Value,
     wire::{
-        AckWhen, Ask, BeginTransaction, Branch, Call, Decide, KeyOp, Labels, Message, ReadEvents,
-        RunSaga, Scan, Statement, TransactionIsolation, Wait,
+        AckWhen, Ask, BeginTransaction, Branch, Call, Decide, KeyOp, Message, ReadEvents, RunSaga,
+        Scan, Statement, TransactionIsolation, Wait,
     },
 };
 
@@ -135,19 +135,7 @@ impl Transaction {
 
     /// Starts a stored saga if and only if the transaction commits, as [`Open::start_saga`] does.
     pub fn start_saga(self, branch: &str, saga: &str, run: &RunSaga) -> Self {
-        self.with(start::literal_branch(branch, saga, run, &Labels::new()))
-    }
-
-    /// As [`start_saga`](Self::start_saga), with labels for the started run. Their texts are
-    /// literal, and replace the definition's labels of the same names.
-    pub fn start_saga_with_labels<N: Into<String>, T: Into<String>>(
-        self,
-        branch: &str,
-        saga: &str,
-        run: &RunSaga,
-        labels: impl IntoIterator<Item = (N, T)>,
-    ) -> Self {
-        self.with(start::literal_branch(branch, saga, run, &start::collect_labels(labels)))
+        self.with(start::literal_branch(branch, saga, run))
     }
 
     /// Adds a message that is sent after the decision to commit, and repeated until it arrives.

@@ -11,7 +11,9 @@ use serde_json::json;
 use super::{Failure, attempt::Attempt, database::SharedBarrierTable, held::LEASES_MAX};
 use crate::{
     Error, Value, edition,
-    wire::{Branch, BranchKind, Call, Definition, Isolation, OnExhausted, StepLimit, StepOptions},
+    wire::{
+        Branch, BranchKind, Call, Isolation, OnExhausted, SagaDefinition, StepLimit, StepOptions,
+    },
 };
 
 const NAME_BYTES_MAX: usize = 64;
@@ -23,7 +25,7 @@ pub(super) type Running<'f> = BoxFuture<'f, Result<String, Failure>>;
 #[derive(Clone)]
 pub(super) struct Declaration {
     /// The definition without its branches.
-    pub settings: Definition,
+    pub settings: SagaDefinition,
     /// The resource of its workers.
     pub resource: String,
     pub branches: Vec<DeclaredBranch>,
@@ -151,7 +153,7 @@ impl Declaration {
         self.check().map_err(|why| Error::Setup(format!("saga {}: {why}", self.label())))
     }
 
-    pub fn definition(&self) -> Result<Definition, Error> {
+    pub fn definition(&self) -> Result<SagaDefinition, Error> {
         self.validate()?;
         let mut definition = self.settings.clone();
         for DeclaredBranch { branch, functions } in &self.branches {
@@ -160,9 +162,10 @@ impl Declaration {
                 continue;
             };
             definition.branches.push(self.branch_with_calls(branch.clone(), functions));
-            let mut options = StepOptions::default();
-            options.on_exhausted = functions.on_exhausted;
-            options.limit.clone_from(&functions.limit);
+            let options = StepOptions {
+                on_exhausted: functions.on_exhausted,
+                limit: functions.limit.clone(),
+            };
             if options != StepOptions::default() {
                 let defaults = definition.defaults.get_or_insert_default();
                 defaults.steps.insert(branch.name.clone(), options);
@@ -199,7 +202,7 @@ impl Declaration {
     }
 
     fn branch_with_calls(&self, mut branch: Branch, functions: &StepFunctions) -> Branch {
-        let Definition { name, version, .. } = &self.settings;
+        let SagaDefinition { name, version, .. } = &self.settings;
         let call = Call::from(format!("RUN /{name}/{version}/{}", branch.name).as_str());
         let mut body = body_of(&branch, &functions.needs);
         branch.resource.clone_from(&self.resource);

@@ -15,11 +15,13 @@ impl<I: Data> Startable<I> for Saga<I> {
         let input = input.ok_or_else(|| invalid("its input must be an object in JSON".into()))?;
         // JSON has no NaN, for example, and the functions could not read its null.
         input.read::<I>().map_err(|why| invalid(format!("JSON cannot hold its input: {why}")))?;
-        let mut start = Start::default();
-        start.saga.clone_from(&self.declaration.settings.name);
-        start.version = Some(self.declaration.settings.version);
-        start.labels.clone_from(&self.start_labels);
-        start.delay_ms = self.start_delay_ms;
+        let start = Start {
+            saga: self.declaration.settings.name.clone(),
+            version: Some(self.declaration.settings.version),
+            labels: self.start_labels.clone(),
+            delay_ms: self.start_delay_ms,
+            ..Default::default()
+        };
         Ok(start)
     }
 }

@@ -15,7 +15,7 @@ use crate::{
         backoff::Backoff,
         link::{escape, json},
     },
-    wire::{Definition, ListFilter, SagaLine, TransactionPage, header},
+    wire::{ListFilter, SagaDefinition, SagaLine, TransactionPage, header},
 };
 
 /// Ends the error for a stored version with other content. Raising the version does not help if
@@ -56,7 +56,7 @@ pub(super) async fn register(worker: &Poller) -> Result<(), WorkerError> {
         install_barriers(saga).await?;
     }
     for definition in missing {
-        for finding in hf.sagas().store(definition).await?.findings {
+        for finding in hf.sagas().apply(definition).await?.findings {
             let (saga, branch, code) = (&definition.name, finding.branch, finding.code);
             tracing::warn!(saga, branch, code, better = finding.better, "{}", finding.message);
         }
@@ -82,7 +82,7 @@ enum StoredState {
 async fn compare(
     hf: &Handfast,
     stored: &[SagaLine],
-    own: &Definition,
+    own: &SagaDefinition,
 ) -> Result<StoredState, Error> {
     if !stored.iter().any(|line| line.name == own.name && line.versions.contains(&own.version)) {
         return Ok(StoredState::Missing);
@@ -117,8 +117,8 @@ fn limits_in(definition: &Value) -> BTreeMap<&String, &Value> {
 }
 
 /// A token that may not store sagas gets only a warning, because it may still run a stored version.
-async fn store_limits(hf: &Handfast, definition: &Definition) -> Result<(), Error> {
-    match hf.sagas().store(definition).await {
+async fn store_limits(hf: &Handfast, definition: &SagaDefinition) -> Result<(), Error> {
+    match hf.sagas().apply(definition).await {
         Err(error) if error.problem().is_some_and(|problem| problem.status == 403) => {
             tracing::warn!(
                 saga = definition.name,
@@ -140,7 +140,7 @@ async fn is_for_development(hf: &Handfast) -> bool {
 }
 
 /// It only warns, because other workers may have those versions.
-async fn warn_of_other_versions(hf: &Handfast, stored: &[SagaLine], own: &[Definition]) {
+async fn warn_of_other_versions(hf: &Handfast, stored: &[SagaLine], own: &[SagaDefinition]) {
     for line in stored.iter().filter(|line| own.iter().any(|saga| saga.name == line.name)) {
         for version in &line.versions {
             if own.iter().any(|saga| saga.name == line.name && saga.version == *version) {

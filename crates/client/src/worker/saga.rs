@@ -11,9 +11,8 @@ use super::{
 use crate::{
     Error, Value,
     edition::EDITION,
-    transactions::start,
     wire::{
-        Branch, BranchKind, Definition, Labels, OnExhausted, ReleaseLocks, SagaDefinition,
+        Branch, BranchKind, Labels, OnExhausted, ReleaseLocks, SagaDefinition,
         TransactionIsolation, When, whole_ms,
     },
 };
@@ -38,10 +37,12 @@ impl<I> Saga<I> {
     /// A saga without branches. Versions count from 1; raise the version when you change the
     /// branches, their options or their types.
     pub fn new(name: &str, version: u32) -> Self {
-        let mut settings = Definition::default();
-        settings.name = name.into();
-        settings.version = version;
-        settings.edition = Some(EDITION);
+        let settings = SagaDefinition {
+            name: name.into(),
+            version,
+            edition: Some(EDITION),
+            ..Default::default()
+        };
         let declaration = Declaration { settings, resource: WORKERS.into(), branches: Vec::new() };
         Self {
             declaration: declaration.into(),
@@ -161,7 +162,7 @@ impl<I> Saga<I> {
         labels: impl IntoIterator<Item = (N, T)>,
     ) -> Self {
         let mut saga = self.clone();
-        saga.start_labels.extend(start::collect_labels(labels));
+        saga.start_labels.extend(labels.into_iter().map(|(name, text)| (name.into(), text.into())));
         saga
     }
 
@@ -172,27 +173,11 @@ impl<I> Saga<I> {
         Self { start_delay_ms: Some(whole_ms(delay)), ..self.clone() }
     }
 
-    /// As [`full_definition`](Self::full_definition), for a saga without a queue.
-    ///
-    /// # Errors
-    /// [`Error::Setup`]: the declaration has a mistake, or a queue.
-    pub fn definition(&self) -> Result<SagaDefinition, Error> {
-        let definition = self.full_definition()?;
-        if definition.queue.is_none() {
-            // It loses the edition, but a worker still matches a version that is stored like this.
-            return Ok(definition.into());
-        }
-        Err(Error::Setup(format!(
-            "saga {} has a queue, which `SagaDefinition` cannot hold: use `full_definition`",
-            self.declaration.label()
-        )))
-    }
-
     /// The definition that the node stores, and that `handfast saga test` reads as JSON.
     ///
     /// # Errors
     /// [`Error::Setup`]: the declaration has a mistake.
-    pub fn full_definition(&self) -> Result<Definition, Error> {
+    pub fn definition(&self) -> Result<SagaDefinition, Error> {
         self.declaration.definition()
     }
 
@@ -225,7 +210,7 @@ impl<I> Saga<I> {
         Arc::make_mut(&mut self.declaration)
     }
 
-    fn settings(&mut self) -> &mut Definition {
+    fn settings(&mut self) -> &mut SagaDefinition {
         &mut self.declared().settings
     }
 }

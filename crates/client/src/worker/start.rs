@@ -18,7 +18,7 @@ use crate::{
     join::Callee,
     transactions::saga::with_client_labels,
     transactions::{block::or_unknown, start},
-    wire::{Branch, RawJson, RunRequest, Wait},
+    wire::{Branch, RawJson, RunSaga, Wait},
 };
 
 /// How long the node may hold back its response to a start that waits.
@@ -110,11 +110,11 @@ impl<I: Data> Saga<I> {
             return Err(Error::Setup(why.into()));
         }
         let digest: String = Sha256::digest(gid)[..6].iter().map(|b| format!("{b:02x}")).collect();
-        let (saga, run) = (&self.declaration.settings.name, self.request(Some(gid), input)?.into());
-        Ok(start::literal_branch(&format!("start-{digest}"), saga, &run, &self.start_labels))
+        let (saga, run) = (&self.declaration.settings.name, self.request(Some(gid), input)?);
+        Ok(start::literal_branch(&format!("start-{digest}"), saga, &run))
     }
 
-    fn request(&self, gid: Option<&str>, input: &I) -> Result<RunRequest, Error> {
+    fn request(&self, gid: Option<&str>, input: &I) -> Result<RunSaga, Error> {
         self.declaration.validate()?;
         // JSON has no NaN, for example, and the functions could not read its null.
         let json = serde_json::to_value(input).and_then(|json| I::deserialize(&json).map(|_| json));
@@ -123,12 +123,14 @@ impl<I: Data> Saga<I> {
             object @ Value::Object(_) => Some(object),
             _ => return Err(wrong("it must be an object in JSON, such as a struct".into())),
         };
-        let mut run = RunRequest::default();
-        run.gid = gid.map(Into::into);
-        run.input = input;
-        run.version = Some(self.declaration.settings.version);
-        run.labels.clone_from(&self.start_labels);
-        run.delay_ms = self.start_delay_ms;
+        let run = RunSaga {
+            gid: gid.map(Into::into),
+            input,
+            version: Some(self.declaration.settings.version),
+            labels: self.start_labels.clone(),
+            delay_ms: self.start_delay_ms,
+            ..Default::default()
+        };
         Ok(run)
     }
 }
@@ -137,7 +139,7 @@ impl<I: Data> Saga<I> {
 async fn begin(
     hf: &Handfast,
     saga: &str,
-    mut run: RunRequest,
+    mut run: RunSaga,
     input: &impl Data,
 ) -> Result<Outcome, Error> {
     start::check_not_in_block(saga)?;
@@ -178,15 +180,10 @@ struct StartBody<'r> {
     gid: String,
     input: &'r RawJson,
     #[serde(flatten)]
-    run: &'r RunRequest,
+    run: &'r RunSaga,
 }
 
-async fn send(
-    hf: &Handfast,
-    saga: &str,
-    run: &RunRequest,
-    input: &RawJson,
-) -> Result<Outcome, Error> {
+async fn send(hf: &Handfast, saga: &str, run: &RunSaga, input: &RawJson) -> Result<Outcome, Error> {
     let waits = run.wait.is_none();
     let within = if waits { RESPONSE_WITHIN } else { Duration::ZERO };
     let path = format!("/v1/sagas/{}:run", escape(saga));

@@ -46,11 +46,13 @@ async fn a_new_version_has_uuids() {
 async fn a_version_without_an_edition_matches_and_its_open_run_keeps_its_key() {
     let Some(hf) = node() else { return };
     let ((saga, keys), gid) = (declare(), name());
-    let stored = hf.sagas().apply(&saga.definition().unwrap()).await.unwrap().definition;
+    let mut definition = saga.definition().unwrap();
+    definition.edition = None;
+    let stored = hf.sagas().apply(&definition).await.unwrap().definition;
     let _running = saga.start(&hf, gid.as_str(), &json!({})).await.unwrap();
     let [key, _] = keys.of(&play(&hf, &saga, &gid).await).unwrap();
     assert!(key.starts_with(&format!("{gid}/")), "{key}");
-    assert_eq!(hf.sagas().stored(&stored.name, None).await.unwrap().definition.edition, None);
+    assert_eq!(hf.sagas().get(&stored.name, None).await.unwrap().definition.edition, None);
 }
 
 /// Passes a request to the node, and removes the key from each call in its response.
@@ -83,13 +85,13 @@ async fn a_call_without_a_key_runs_nothing() {
 fn only_the_edition_2027_is_accepted_and_it_changes_nothing() {
     let of_client = Handfast::builder("http://127.0.0.1:1").edition(2026).build().unwrap_err();
     let (saga, _) = declare();
-    let of_saga = saga.clone().edition(2026).full_definition().unwrap_err();
+    let of_saga = saga.clone().edition(2026).definition().unwrap_err();
     for error in [of_client, of_saga] {
         assert!(error.to_string().contains("2026 is unknown: use 2027"), "{error}");
     }
-    let definition = saga.full_definition().unwrap();
+    let definition = saga.definition().unwrap();
     assert_eq!((definition.edition, &definition.defaults), (Some(2027), &None));
-    assert_eq!(saga.edition(2027).full_definition().unwrap(), definition);
+    assert_eq!(saga.edition(2027).definition().unwrap(), definition);
 }
 
 #[test]

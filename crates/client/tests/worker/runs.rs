@@ -111,7 +111,7 @@ async fn a_panic_is_a_failure_with_the_name_of_its_function() {
     let mut saga = Saga::new(&name(), 1);
     saga.external("ship", print_label).retry(ONCE).on_exhausted(OnExhausted::Abort);
     let Outcome::Aborted(abort) = play(&hf, &saga).await else { panic!("it has not aborted") };
-    let failures = hf.get_detailed(&abort.transaction.gid).await.unwrap().extra.step_failures;
+    let failures = hf.get(&abort.transaction.gid).await.unwrap().step_failures;
     let shown = json!(failures).to_string();
     assert!(shown.contains("out of paper") && shown.contains("print_label"), "{shown}");
 }
@@ -218,7 +218,7 @@ async fn a_start_with_a_commit_keeps_its_text_and_its_labels() {
         }
     };
     assert_eq!(note.of(&outcome).unwrap(), "{{gid}}");
-    assert_eq!(hf.get_detailed(&gid).await.unwrap().extra.labels["customer"], "{{ann}}");
+    assert_eq!(hf.get(&gid).await.unwrap().labels["customer"], "{{ann}}");
     worker.stop().await.unwrap();
 }
 
@@ -416,7 +416,7 @@ async fn the_node_gets_only_the_description_of_an_error() {
     let describe = |_: &str, message: &str| message.replace("12 Elm Road", "…");
     let worker = hf.worker().saga(&saga).describe_error(describe).start().await.unwrap();
     let outcome = saga.run(&hf, None, &order()).await.unwrap();
-    let run = hf.get_detailed(&outcome.transaction().unwrap().gid).await.unwrap();
+    let run = hf.get(&outcome.transaction().unwrap().gid).await.unwrap();
     worker.stop().await.unwrap();
     let shown = json!(run).to_string();
     assert!(shown.contains("no street …") && !shown.contains("Elm"), "{shown}");

@@ -69,7 +69,7 @@ async fn the_undo_is_stuck<O: Data + Clone>(hf: &Handfast, output: O) {
     let Outcome::Aborted(abort) = saga.run(hf, None, &json!({})).await.unwrap() else { panic!() };
     // It waits for the undo.
     worker.stop().await.unwrap();
-    let run = hf.view(&abort.transaction.gid).await.unwrap();
+    let run = hf.get(&abort.transaction.gid).await.unwrap();
     let cause = json!(run)["branches"][0]["not_called"].to_string();
     assert!(seen.is_empty() && run.stuck && cause.contains("was not kept"), "{run:?}");
 }

@@ -44,7 +44,7 @@ async fn an_old_parent_keeps_starting_its_old_child() {
     for version in [1, 2] {
         let mut saga = Saga::<Value>::new(&child, version);
         saga.branch(Branch::wait("rest").delay(std::time::Duration::from_millis(1)));
-        hf.sagas().store(&saga.full_definition().unwrap()).await.unwrap();
+        hf.sagas().apply(&saga.definition().unwrap()).await.unwrap();
     }
     only_the_unchanged_version_starts(&hf, "old version of its child", |version, is_new| {
         let (gid, of_child) = (Some("ship-{{gid}}".into()), Some(if is_new { 2 } else { 1 }));
@@ -75,7 +75,7 @@ async fn a_derived_schema_checks_inputs_and_ignores_names_and_comments() {
     let copy = Saga::<OrderV1>::new(&name, 1).derive_input_schema();
     assert_eq!(saga.definition().unwrap().input, copy.definition().unwrap().input);
     saga.external("charge", async |_| Ok(()));
-    hf.sagas().store(&saga.full_definition().unwrap()).await.unwrap();
+    hf.sagas().apply(&saga.definition().unwrap()).await.unwrap();
     let run = RunSaga { input: Some(json!({ "title": 7 })), ..RunSaga::default() };
     let refused = hf.sagas().start(&name, &run).await.unwrap_err();
     assert_eq!(refused.problem().unwrap().code, "bad_input");

@@ -14,7 +14,7 @@ impl ScopedApi<'_> {
         gid: &str,
         branch: wire::Branch,
         written: Option<wire::RawJson>,
-    ) -> Result<(bool, wire::TransactionView), Problem> {
+    ) -> Result<(bool, wire::Transaction), Problem> {
         self.scope.check_text(&[], std::slice::from_ref(&branch))?;
         self.check_transaction(gid).await?;
         let added =
@@ -29,7 +29,7 @@ impl ScopedApi<'_> {
         mut branch: wire::Branch,
         written: Option<wire::RawJson>,
         joined_by: Option<&Joiner>,
-    ) -> Result<(bool, wire::TransactionView), Problem> {
+    ) -> Result<(bool, wire::Transaction), Problem> {
         let api = self.api;
         let execution = &self.api.execution;
         present.resolve_durations(&mut branch)?;

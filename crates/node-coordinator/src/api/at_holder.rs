@@ -16,7 +16,7 @@ use handfast_node_base::{
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use super::{bulk::BulkOperation, scoped::ScopedApi};
+use super::{bulk::BulkCommand, scoped::ScopedApi};
 use crate::{
     model::{checks::Trace, unused_signals::UnusedSignal},
     role::{HolderResponse, encode_response},
@@ -48,7 +48,7 @@ pub(crate) struct ChangeTransaction {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ForwardedCommand {
     Begin {
-        wanted: Box<wire::TransactionRequest>,
+        wanted: Box<wire::BeginTransaction>,
         trace: Trace,
         /// Those of `wanted`, in which a node of 0.5.0 would refuse them.
         #[serde(default)]
@@ -66,7 +66,7 @@ pub(crate) enum ForwardedCommand {
         reason: String,
     },
     Bulk {
-        command: Box<BulkOperation>,
+        command: Box<BulkCommand>,
         scope: Scope,
     },
 }

@@ -64,7 +64,7 @@ impl Api {
         mut begin: Begin,
         trace: &Trace,
         on_sent: &(dyn Fn() + Sync),
-    ) -> Result<wire::TransactionView, Rejected> {
+    ) -> Result<wire::Transaction, Rejected> {
         let execution = &self.execution;
         let began = self.telemetry.spans().now();
         self.check_takes(&begin).await?;
@@ -145,7 +145,7 @@ impl Api {
         wait_ms: u64,
         ack: AckWhen,
         fingerprint: &str,
-    ) -> Option<wire::TransactionView> {
+    ) -> Option<wire::Transaction> {
         let began = Instant::now();
         let patience = Duration::from_millis(wait_ms.min(WAITS_BRIEFLY_MS));
         tokio::time::timeout(patience, watch.until_left()).await.ok()?;
@@ -181,7 +181,7 @@ impl Api {
         wait_ms: u64,
         ack: AckWhen,
         fingerprint: &str,
-    ) -> Result<wire::TransactionView, Rejected> {
+    ) -> Result<wire::Transaction, Rejected> {
         // Another node has replaced a fenced node, so a record in this log proves nothing.
         let unanswered = || match tracked.is_recorded() && !self.role.ownership().is_fenced() {
             true => view::recorded(gid),
@@ -262,7 +262,7 @@ impl Api {
         &self,
         begin: Begin,
         trace: &Trace,
-    ) -> impl Future<Output = Result<wire::TransactionView, Problem>> {
+    ) -> impl Future<Output = Result<wire::Transaction, Problem>> {
         self.check_and_send(begin, trace, &|| {})
     }
 
@@ -273,7 +273,7 @@ impl Api {
         begin: Begin,
         trace: &Trace,
         on_sent: &(dyn Fn() + Sync),
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let keeps_signal = begin.terms.as_ref().is_some_and(|terms| terms.unused_signal.is_some());
         // Boxed, because every request holds this future, and few come there.
         if begin.terms.as_ref().is_some_and(|terms| !terms.rules.is_empty()) && !keeps_signal {
@@ -362,7 +362,7 @@ fn answer_view(
     gid: &str,
     TransactionAnswer { answer, known }: TransactionAnswer,
     ack: AckWhen,
-) -> Result<wire::TransactionView, Rejected> {
+) -> Result<wire::Transaction, Rejected> {
     // A refusal of the request stands, whatever the state of the transaction is.
     let mut answered = view::answered(gid, answer, ack)?;
     let Some(view) = known.map(|known| known.view) else { return Ok(answered) };

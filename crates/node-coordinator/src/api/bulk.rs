@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     at_holder::ForwardedCommand, extend::extension_ms, lists::options::ListOptions,
-    scoped::ScopedApi,
+    scoped::ScopedApi, survey::for_other_nodes,
 };
 use crate::model::{Rejected, check_outcome, checks, view};
 
@@ -34,26 +34,26 @@ const CALL_ENDS_WITHIN: Duration = Duration::from_secs(2);
 /// An operator command to one page of the transactions that a filter selects.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum BulkOperation {
+pub enum BulkCommand {
     /// Commits those that are held or open.
-    Commit(wire::BulkRequest),
+    Commit(wire::Bulk),
     /// Aborts those that are not decided.
-    Abort(wire::BulkRequest),
+    Abort(wire::Bulk),
     /// Tries their waiting branches again now.
-    Retry(wire::BulkRequest),
+    Retry(wire::Bulk),
     /// Gives a branch of each the same new calls.
-    Edit(Box<wire::BulkEditRequest>),
+    Edit(Box<wire::BulkEdit>),
     /// Declares how their stuck branches ended.
-    Resolve(wire::BulkResolveRequest),
+    Resolve(wire::BulkResolve),
     /// Repeats the work of their branches that a database has lost.
-    Rerun(wire::BulkRequest),
+    Rerun(wire::Bulk),
     /// Moves their deadlines.
     Extend(wire::BulkExtend),
 }
 
 /// The transactions of a bulk command, its checked reason, and whether it is a dry run.
 struct BulkTarget {
-    filter: wire::TransactionFilter,
+    filter: wire::ListFilter,
     reason: String,
     dry_run: bool,
 }
@@ -63,8 +63,8 @@ impl ScopedApi<'_> {
     ///
     /// # Errors
     /// Nothing has happened.
-    pub async fn bulk(self, command: BulkOperation, by: &str) -> Result<wire::BulkDone, Problem> {
-        if let BulkOperation::Edit(edit) = &command {
+    pub async fn bulk(self, command: BulkCommand, by: &str) -> Result<wire::BulkDone, Problem> {
+        if let BulkCommand::Edit(edit) = &command {
             self.scope.check_text(&[], std::slice::from_ref(&edit.branch))?;
         }
         self.api.role.ownership().check().await?;
@@ -74,19 +74,16 @@ impl ScopedApi<'_> {
     /// One page of the aborting and aborted transactions that a bulk command selects.
     pub async fn list_aborted(
         self,
-        filter: wire::TransactionFilter,
-    ) -> Result<wire::TransactionList, Problem> {
+        filter: wire::ListFilter,
+    ) -> Result<wire::TransactionPage, Problem> {
         let options = ListOptions { only_aborted: true, ..self.bulk_options(&filter)? };
         self.list_with(filter, options).await
     }
 
     /// Checks the filters of a bulk command.
-    pub(super) fn bulk_options(
-        self,
-        filter: &wire::TransactionFilter,
-    ) -> Result<ListOptions, Problem> {
+    pub(super) fn bulk_options(self, filter: &wire::ListFilter) -> Result<ListOptions, Problem> {
         self.check_limit(filter.limit)?;
-        let wire::TransactionFilter { state, resource, saga, prefix, error, .. } = filter;
+        let wire::ListFilter { state, resource, saga, prefix, error, .. } = filter;
         let texts = [state, resource, saga, prefix, error];
         let has_no_text = texts.into_iter().flatten().all(String::is_empty);
         let has_no_time = filter.since_ms.is_none() && filter.until_ms.is_none();
@@ -99,7 +96,7 @@ impl ScopedApi<'_> {
     }
 }
 
-impl BulkOperation {
+impl BulkCommand {
     /// Gives the command to one transaction of this node, which the cluster's owner (leader) has
     /// selected. Returns a dry run's warning.
     pub(crate) async fn give_one(
@@ -113,8 +110,8 @@ impl BulkOperation {
         run_one(to, (&reason, by), gid, &bulk, dry_run).await
     }
 
-    /// The command without its filter's labels and times, which a node of 0.5.0 would refuse. The
-    /// holder does not need them, because the transaction is selected already.
+    /// The command without its filter's labels and times. The holder does not need them,
+    /// because the transaction is selected already.
     fn for_holder(&self) -> Self {
         let mut command = self.clone();
         let filter = match &mut command {
@@ -125,14 +122,14 @@ impl BulkOperation {
             Self::Resolve(bulk) => &mut bulk.filter,
             Self::Extend(bulk) => &mut bulk.filter,
         };
-        *filter = wire::ListFilter::from(filter.clone()).into();
+        *filter = for_other_nodes(filter);
         command
     }
 
     fn checked(self) -> Result<(BulkTarget, Bulk), Problem> {
         let page =
             |filter, reason, dry_run| BulkTarget { filter, reason, dry_run: dry_run == Some(true) };
-        let same = |wire::BulkRequest { filter, reason, dry_run, .. }, command| {
+        let same = |wire::Bulk { filter, reason, dry_run, .. }, command| {
             Ok((page(filter, operator_commands::reason(reason)?, dry_run), Bulk::Same(command)))
         };
         match self {
@@ -140,18 +137,13 @@ impl BulkOperation {
             Self::Abort(wanted) => same(wanted, Command::Abort),
             Self::Retry(wanted) => same(wanted, Command::Retry { branch: None, fresh_key: false }),
             Self::Edit(wanted) => {
-                let wire::BulkEditRequest { filter, branch, reason, dry_run, .. } = *wanted;
+                let wire::BulkEdit { filter, branch, reason, dry_run, .. } = *wanted;
                 let reason = needed_reason(reason)?;
                 let edit = wire::Edit { branch, reason: reason.clone() };
                 Ok((page(filter, reason, dry_run), Bulk::Edit(edit.into())))
             }
-            Self::Resolve(wire::BulkResolveRequest {
-                filter,
-                branch,
-                outcome,
-                reason,
-                dry_run,
-                ..
+            Self::Resolve(wire::BulkResolve {
+                filter, branch, outcome, reason, dry_run, ..
             }) => {
                 check_not_retrying(&filter)?;
                 let committed = checks::seen(outcome)?;
@@ -161,7 +153,7 @@ impl BulkOperation {
                 let resolve = Bulk::ResolveStuck { branch, at, error, committed };
                 Ok((page(filter, reason, dry_run), resolve))
             }
-            Self::Rerun(wire::BulkRequest { filter, reason, dry_run, .. }) => {
+            Self::Rerun(wire::Bulk { filter, reason, dry_run, .. }) => {
                 check_not_retrying(&filter)?;
                 let rerun =
                     Bulk::Rerun { at: filter.resource.clone(), error: filter.error.clone() };
@@ -184,7 +176,7 @@ impl BulkOperation {
 
 /// Refuses the state `retrying`. That filter selects a transaction for its retrying branch, but the
 /// command would go to its other branches.
-fn check_not_retrying(filter: &wire::TransactionFilter) -> Result<(), Problem> {
+fn check_not_retrying(filter: &wire::ListFilter) -> Result<(), Problem> {
     if filter.state.as_deref() != Some("retrying") {
         return Ok(());
     }
@@ -257,7 +249,7 @@ impl Bulk {
 async fn run(
     to: ScopedApi<'_>,
     by: &str,
-    command: &BulkOperation,
+    command: &BulkCommand,
 ) -> Result<wire::BulkDone, Problem> {
     let (BulkTarget { filter, reason, dry_run }, bulk) = command.clone().checked()?;
     let options = to.bulk_options(&filter)?;
@@ -273,11 +265,11 @@ async fn run(
     let unchecked = page.unchecked;
     let mut done = wire::BulkDone { dry_run, next, unchecked, ..wire::BulkDone::default() };
     // An aborted run of a saga still gets an abort, which keeps it out of bulk restarts.
-    let records_cancellation = |line: &wire::ListedTransaction| {
+    let records_cancellation = |line: &wire::TransactionLine| {
         matches!(bulk, Bulk::Same(Command::Abort)) && line.saga.is_some() && !dry_run
     };
     let needs_nothing =
-        |line: &wire::ListedTransaction| bulk.is_done(line.state) && !records_cancellation(line);
+        |line: &wire::TransactionLine| bulk.is_done(line.state) && !records_cancellation(line);
     let (already, lines): (Vec<_>, Vec<_>) = page.transactions.into_iter().partition(needs_nothing);
     done.already = already.into_iter().map(|line| line.gid).collect();
     let results = lines.into_iter().map(|line| async move {
@@ -355,7 +347,7 @@ async fn give_between_calls(
     gid: &str,
     command: &Command,
     why: (&str, &str),
-) -> Result<wire::TransactionView, Rejected> {
+) -> Result<wire::Transaction, Rejected> {
     let end = Instant::now() + CALL_ENDS_WITHIN;
     let mut backoff = Backoff::new();
     loop {

@@ -41,7 +41,7 @@ impl Api {
         command: Command,
         (reason, by): (&str, &str),
         wait_ms: u64,
-    ) -> Result<wire::TransactionView, Rejected> {
+    ) -> Result<wire::Transaction, Rejected> {
         if let Command::CommitWith(commit) = command {
             return Box::pin(self.commit(gid, commit, (reason, by), wait_ms)).await;
         }
@@ -137,7 +137,7 @@ impl Api {
         commit: Box<CommitRequest>,
         reason_and_caller: (&str, &str),
         wait_ms: u64,
-    ) -> Result<wire::TransactionView, Rejected> {
+    ) -> Result<wire::Transaction, Rejected> {
         self.check_begun(gid).await?;
         let command = Command::CommitWith(commit);
         let detail = ResponseDetail::WithBranches;
@@ -157,7 +157,7 @@ impl Api {
         (reason, by): (&str, &str),
         detail: ResponseDetail,
         wait_ms: u64,
-    ) -> Result<wire::TransactionView, Rejected> {
+    ) -> Result<wire::Transaction, Rejected> {
         let resolves = matches!(command, Command::Resolve { .. });
         let waiting = self.runs.callers().wait(detail);
         let input = command_input(waiting.request, command, reason, by);
@@ -193,7 +193,7 @@ impl Api {
         commit: &CommitRequest,
         reason_and_caller: (&str, &str),
         wait_ms: u64,
-    ) -> Result<wire::TransactionView, Rejected> {
+    ) -> Result<wire::Transaction, Rejected> {
         use wire::BranchState::{Finished, ReadOnly, Resolved, Skipped};
         let asked = Instant::now();
         let each_ms = APPLIED_WITHIN_MS.min(wait_ms);
@@ -310,7 +310,7 @@ impl Api {
         branch: Branch,
         rules: Option<Rules>,
         wait_ms: u64,
-    ) -> Result<(bool, wire::TransactionView), Rejected> {
+    ) -> Result<(bool, wire::Transaction), Rejected> {
         let name = branch.name.clone();
         self.resources.check_known(std::slice::from_ref(&branch))?;
         // The new branch could get the id of one that was added in the lost period.
@@ -343,7 +343,7 @@ impl Api {
 
     /// If an earlier run decided this abort, adds when that was, and that the gid keeps this
     /// answer.
-    pub(super) async fn date_abort(&self, aborted: &mut wire::TransactionView, run: RunId) {
+    pub(super) async fn date_abort(&self, aborted: &mut wire::Transaction, run: RunId) {
         let known =
             self.runs.look(&aborted.gid).await.ok().flatten().and_then(|(saved, _)| saved.known);
         // After a collision a transaction has a later run id, but it is still the same request.

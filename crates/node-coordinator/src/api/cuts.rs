@@ -26,7 +26,7 @@ use crate::model::checks::trace::Trace;
 /// Forwards a snapshot transaction to the cluster's owner (leader), because only that node takes
 /// cuts.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct ReadSnapshot(wire::TransactionRequest);
+pub(crate) struct ReadSnapshot(wire::BeginTransaction);
 
 /// How long a cut is kept if the request does not say it, and at most.
 const KEEP_MS: u64 = 60_000;
@@ -36,7 +36,7 @@ const KEEP_MS_MAX: u64 = 3_600_000;
 impl Call for ReadSnapshot {
     const NAME: &'static str = "read-snapshot";
     const MAY_REPEAT: bool = true;
-    type Response = wire::TransactionView;
+    type Response = wire::Transaction;
 }
 
 impl ScopedApi<'_> {
@@ -96,10 +96,10 @@ impl ScopedApi<'_> {
     /// Runs a transaction with the isolation `snapshot`, at the holder of its gid.
     pub(super) async fn read_snapshot(
         self,
-        mut wanted: wire::TransactionRequest,
+        mut wanted: wire::BeginTransaction,
         trace: &Trace,
         permit: &dyn Permit,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let begin = self.plan_transaction(wanted.clone(), trace, permit)?;
         self.api.isolation.check_snapshot_gid(&begin).await?;
         wanted.gid = Some(begin.gid.clone());
@@ -111,7 +111,7 @@ impl ScopedApi<'_> {
     pub(crate) async fn read_for_share(
         self,
         ReadSnapshot(wanted): ReadSnapshot,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         self.api.role.ownership().check().await?;
         let begin = self.plan_transaction(wanted, &Trace::default(), &Unlimited)?;
         self.api.isolation.read_snapshot(begin).await

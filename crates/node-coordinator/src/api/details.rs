@@ -63,7 +63,7 @@ impl Api {
 impl ScopedApi<'_> {
     /// Adds a transaction's labels, failures and restarts to its view. One without records has
     /// none.
-    pub async fn add_details(self, view: &mut wire::TransactionView) -> Result<(), Problem> {
+    pub async fn add_details(self, view: &mut wire::Transaction) -> Result<(), Problem> {
         let gid = &view.gid;
         self.scope.check_name("gid", gid)?;
         let (saved, live) = self.api.look_or_replay(gid).await?.unwrap_or_default();
@@ -88,7 +88,7 @@ impl ScopedApi<'_> {
 }
 
 /// Checks the labels of a request that begins a transaction, and removes the empty ones.
-pub(super) fn check_labels(wanted: &mut wire::TransactionRequest) -> Result<(), Problem> {
+pub(super) fn check_labels(wanted: &mut wire::BeginTransaction) -> Result<(), Problem> {
     if wanted.labels.is_empty() {
         return Ok(());
     }

@@ -209,8 +209,8 @@ impl ScopedApi<'_> {
 
     /// The unused signals and kept rows that name this gid.
     async fn transactions_for(self, gid: &str) -> Result<Vec<String>, Problem> {
-        let mut filter = wire::TransactionFilter::default();
-        filter.label = vec![format!("{FOR}={gid}")];
+        let mut filter =
+            wire::ListFilter { label: vec![format!("{FOR}={gid}")], ..Default::default() };
         let mut gids = Vec::new();
         loop {
             let page = ScopedApi { scope: &Scope::ALL, ..self }.list(filter.clone()).await?;

@@ -70,7 +70,7 @@ impl Joined<'_> {
         let scoped = ScopedApi { scope: self.scope, ..self.unscoped };
         let added = scoped.add_to(&self.present, branch, written, Some(&self.joiner)).await;
         let (is_added, known) = self.scope.hidden(added)?;
-        Ok((is_added, self.own_part(known.into())))
+        Ok((is_added, self.own_part(known)))
     }
 
     /// Adds a branch that the service prepares in its own database connection.
@@ -100,11 +100,11 @@ impl Joined<'_> {
     ) -> Result<wire::Transaction, Problem> {
         // Unlike the owner, a service cannot know that it has not committed in the lost period.
         if self.unscoped.api.runs.held(&self.present.gid).await?.is_some() {
-            return Ok(self.own_part(view::recorded(&self.present.gid).into()));
+            return Ok(self.own_part(view::recorded(&self.present.gid)));
         }
         let command = OperatorCommand::AbortWith(wanted);
         match self.scope.hidden(self.unscoped.command(&self.present.gid, command, by).await) {
-            Ok(known) => Ok(self.own_part(known.into())),
+            Ok(known) => Ok(self.own_part(known)),
             Err(mut problem) => {
                 let known = &mut problem.wire_mut().transaction;
                 *known = known.take().map(|known| self.own_part(*known).into());
@@ -123,7 +123,7 @@ impl Joined<'_> {
             (reason.branch, reason.body) = (None, None);
             reason.message = "the transaction is aborted; its owner can see why".into();
         }
-        let bare = view::unknown(&gid).into();
+        let bare = view::unknown(&gid);
         wire::Transaction { outcome, state, reason, branches, joinable: true, ..bare }
     }
 }

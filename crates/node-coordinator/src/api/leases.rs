@@ -175,18 +175,23 @@ impl ScopedApi<'_> {
         gid: &str,
         wanted: wire::OpenLeased,
         trace: &Trace,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let wire::OpenLeased { owner, leased, .. } = wanted;
         if leased.is_decide_sent {
             return Err(wrong_shape("`:open` takes no `is_decide_sent`".into()));
         }
-        let mut request = wire::TransactionRequest::default();
-        request.gid = Some(gid.into());
-        request.open = true;
-        request.owner = Some(owner.clone());
-        request.joinable = true;
-        request.sessions =
-            leased.sessions.iter().map(|it| (it.name.clone(), it.resource.clone())).collect();
+        let request = wire::BeginTransaction {
+            gid: Some(gid.into()),
+            open: true,
+            owner: Some(owner.clone()),
+            joinable: true,
+            sessions: leased
+                .sessions
+                .iter()
+                .map(|it| (it.name.clone(), it.resource.clone()))
+                .collect(),
+            ..Default::default()
+        };
         self.check_work(gid, &leased).await?;
         self.check_names(&leased)?;
         let api = self.api;
@@ -217,7 +222,7 @@ impl ScopedApi<'_> {
         gid: &str,
         (mut work, own_commits): (wire::LeasedWork, &[String]),
         abort: Option<Refusal>,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         self.check_work(gid, &work).await?;
         if let Err(wrong) = self.check_names(&work) {
             if abort.is_none() && !work.is_decide_sent {
@@ -260,7 +265,7 @@ impl ScopedApi<'_> {
 
     /// The transaction, if it is in the token's scope. Once a lease has ended, no secret shows that
     /// a gid belongs to the caller.
-    async fn view_in_scope(self, gid: &str) -> Option<wire::TransactionView> {
+    async fn view_in_scope(self, gid: &str) -> Option<wire::Transaction> {
         self.content_in_scope(gid).await.ok()?;
         self.api.execution.known_view(gid).await
     }
@@ -358,7 +363,7 @@ impl Api {
         run: RunId,
         begin: Begin,
         left_ms: u64,
-    ) -> Result<wire::TransactionView, Rejected> {
+    ) -> Result<wire::Transaction, Rejected> {
         if self.role.is_stopping() || !self.role.takes_new(&begin.gid) {
             return Err(Rejected::Stopping);
         }
@@ -400,7 +405,7 @@ impl Api {
         &self,
         gid: &str,
         told: Option<TransactionAnswer>,
-    ) -> Result<wire::TransactionView, Rejected> {
+    ) -> Result<wire::Transaction, Rejected> {
         let Some(TransactionAnswer { answer, known }) = told else {
             return Ok(self.execution.known_view(gid).await.unwrap_or_else(|| view::unknown(gid)));
         };
@@ -410,12 +415,7 @@ impl Api {
 
     /// Rolls back the sessions that an aborted transaction's records lack. The node may have
     /// aborted a leased gid before it knew all of its sessions.
-    fn roll_back_unrecorded(
-        &self,
-        known: &wire::TransactionView,
-        run: RunId,
-        work: &wire::LeasedWork,
-    ) {
+    fn roll_back_unrecorded(&self, known: &wire::Transaction, run: RunId, work: &wire::LeasedWork) {
         if known.outcome != wire::Outcome::Aborted {
             return;
         }
@@ -429,7 +429,7 @@ impl Api {
 
     /// Returns when no cut (consistent snapshot) delays a commit of this transaction. Later cuts
     /// wait for its commits.
-    pub(super) async fn until_cuts_pass(&self, committed: &wire::TransactionView) {
+    pub(super) async fn until_cuts_pass(&self, committed: &wire::Transaction) {
         let sessions = committed.branches.iter().filter(|branch| branch.session);
         let ids = sessions.filter_map(|branch| BranchId::parse(&branch.id));
         for id in Vec::from_iter(ids) {
@@ -442,7 +442,7 @@ impl Api {
     /// Gives the marks that an application has just committed a moment to be seen.
     pub(super) async fn await_own_commits(&self, gid: &str) {
         for _ in 0..LOOKS_MAX {
-            let is_committing = |it: wire::TransactionView| {
+            let is_committing = |it: wire::Transaction| {
                 let is_due = |it: &wire::BranchView| it.state == wire::BranchState::InDoubt;
                 it.outcome == wire::Outcome::Committed
                     && it.branches.iter().any(|branch| branch.session && is_due(branch))

@@ -35,19 +35,16 @@ const COUNTED_MAX: usize = 2_000;
 
 impl ScopedApi<'_> {
     /// A page of transactions with their labels and current steps, the newest first.
-    pub async fn list(
-        self,
-        filter: wire::TransactionFilter,
-    ) -> Result<wire::TransactionList, Problem> {
+    pub async fn list(self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Problem> {
         let options = ListOptions::new(&filter, self.api.is_migrated())?;
         self.list_with(filter, ListOptions { has_steps: true, ..options }).await
     }
 
     pub(super) async fn list_with(
         self,
-        filter: wire::TransactionFilter,
+        filter: wire::ListFilter,
         options: ListOptions,
-    ) -> Result<wire::TransactionList, Problem> {
+    ) -> Result<wire::TransactionPage, Problem> {
         self.api.role.ownership().check().await?;
         self.check_limit(filter.limit)?;
         self.scope.hidden(self.api.list_with(filter, options, self.scope).await.map_err(bad_query))
@@ -58,18 +55,18 @@ impl Api {
     /// A page of transactions, newest first. `WrongState` means an invalid filter.
     pub async fn list_within(
         self: &Arc<Self>,
-        filter: wire::TransactionFilter,
+        filter: wire::ListFilter,
         scope: &Scope,
-    ) -> Result<wire::TransactionList, Rejected> {
+    ) -> Result<wire::TransactionPage, Rejected> {
         self.list_with(filter, ListOptions::default(), scope).await
     }
 
     pub(super) async fn list_with(
         self: &Arc<Self>,
-        filter: wire::TransactionFilter,
+        filter: wire::ListFilter,
         options: ListOptions,
         scope: &Scope,
-    ) -> Result<wire::TransactionList, Rejected> {
+    ) -> Result<wire::TransactionPage, Rejected> {
         if is_selected_here(&filter) {
             return self.list_troubled(filter, options, scope.clone()).await;
         }
@@ -78,7 +75,10 @@ impl Api {
         let mut away = Blocks::NONE;
         let mut voting = Vec::new();
         if list.begins_in_memory() {
-            let survey = Survey::Voting { filter: filter.into(), scope: scope.clone() };
+            let survey = Survey::Voting {
+                filter: super::survey::for_other_nodes(&filter),
+                scope: scope.clone(),
+            };
             let all = self.role.gather(survey, self.voting(list.clone())).await?;
             (unchecked, away) = (all.unchecked("undecided transactions"), all.missing);
             voting = list.merge(all.found().flatten().collect());
@@ -100,7 +100,7 @@ impl Api {
 
     pub(super) fn list_of(
         &self,
-        filter: wire::TransactionFilter,
+        filter: wire::ListFilter,
         scope: &Scope,
     ) -> Result<List, Rejected> {
         Ok(List::new(filter)?.within(scope).spread(self.runs.scans().has_many_writers()))
@@ -133,7 +133,7 @@ impl Api {
     pub(super) async fn add_live_details(
         &self,
         list: &List,
-        page: &mut wire::TransactionList,
+        page: &mut wire::TransactionPage,
         away: Blocks,
     ) -> Result<(), Rejected> {
         let lines = page.transactions.iter().filter(|line| List::is_more_in_memory(line));
@@ -156,7 +156,7 @@ impl Api {
     /// Reads the steps of the open runs that have none yet, and are not in memory.
     async fn add_recorded_steps(
         &self,
-        page: &mut wire::TransactionList,
+        page: &mut wire::TransactionPage,
         in_memory: &BTreeMap<String, LiveLineDetails>,
     ) -> Result<(), Rejected> {
         let mut lacking = Vec::from_iter(&mut page.transactions);
@@ -182,9 +182,9 @@ impl Api {
     /// The first transactions of a scope that a filter selects, as one page.
     pub async fn lines_within(
         self: &Arc<Self>,
-        filter: wire::TransactionFilter,
+        filter: wire::ListFilter,
         scope: &Scope,
-    ) -> Result<wire::TransactionList, Rejected> {
+    ) -> Result<wire::TransactionPage, Rejected> {
         const PAGE: u16 = 500;
         let mut lines = Vec::new();
         let mut after = None;

@@ -24,11 +24,11 @@ impl ScopedApi<'_> {
     pub(super) async fn checked_resolve(
         self,
         gid: &str,
-        mut wanted: wire::ResolveRequest,
+        mut wanted: wire::Resolve,
         anyway: bool,
     ) -> Result<(Command, String), Problem> {
         let output = std::mem::take(&mut wanted.output);
-        let (command, reason) = checks::resolve(wanted.into(), anyway)?;
+        let (command, reason) = checks::resolve(wanted, anyway)?;
         let command = match command {
             command if output.is_null() => command,
             Command::Resolve { branch, committed: true, .. } => {

@@ -104,7 +104,7 @@ impl<'a> ScopedApi<'a> {
     /// Gives a new transaction a gid in the scope, if it has none. Returns whether that is new.
     pub(super) async fn fill_gid(
         self,
-        wanted: &mut wire::TransactionRequest,
+        wanted: &mut wire::BeginTransaction,
         permit: &dyn Permit,
     ) -> Result<bool, Problem> {
         // Other requests attach only to a transaction with their own branches.

@@ -101,8 +101,7 @@ impl Api {
         if let Ok(word) = label_word(text) {
             let mut options = ListOptions::default();
             options.selection.words.push(word);
-            let mut filter = wire::TransactionFilter::default();
-            filter.limit = limit.try_into().ok();
+            let filter = wire::ListFilter { limit: limit.try_into().ok(), ..Default::default() };
             let page = self.list_with(filter, options, scope).await?;
             gids.extend(page.transactions.into_iter().map(|line| line.gid));
         }

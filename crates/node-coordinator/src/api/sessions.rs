@@ -46,10 +46,10 @@ impl ScopedApi<'_> {
     /// for these.
     pub(super) async fn open(
         self,
-        (mut wanted, is_new): (wire::TransactionRequest, bool),
+        (mut wanted, is_new): (wire::BeginTransaction, bool),
         trace: &Trace,
         permit: &dyn Permit,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let sessions = wanted.sessions.clone();
         for (name, resource) in &sessions {
             // The request that adds the session waits for the lock, or says what is wrong.
@@ -157,7 +157,7 @@ impl Api {
                 && let Some(aborted) =
                     self.give_way(&present.gid.as_str().into(), why.clone()).await?
             {
-                return Ok(AddedSession::NotTaken(Box::new(aborted.into())));
+                return Ok(AddedSession::NotTaken(Box::new(aborted)));
             }
             let code = codes::find(&why.code).unwrap_or(&codes::RESOURCE_LOCKED);
             let cure = "The transaction is still open: send this request again, or abort it.";
@@ -165,7 +165,7 @@ impl Api {
         }
         let (is_taken, known) = self.add(&present.gid, branch, None, wait_ms).await?;
         let added = known.branches.iter().find(|one| is_taken && one.name == name);
-        let Some(added) = added else { return Ok(AddedSession::NotTaken(Box::new(known.into()))) };
+        let Some(added) = added else { return Ok(AddedSession::NotTaken(Box::new(known))) };
         let deadline_ms = present.plan.terms.deadline_ms.unwrap_or_default();
         self.statements(&present.gid, added, deadline_ms).await.map(AddedSession::Ready)
     }
@@ -198,7 +198,7 @@ impl Api {
         &self,
         gid: &Arc<str>,
         why: Refusal,
-    ) -> Result<Option<wire::TransactionView>, Rejected> {
+    ) -> Result<Option<wire::Transaction>, Rejected> {
         let known = self.runs.known(gid).await?;
         let session = known.and_then(|known| {
             let mut branches = (0..).take(known.branches.len());

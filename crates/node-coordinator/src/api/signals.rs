@@ -24,7 +24,7 @@ use handfast_node_base::{
     template::{self, Strictness},
 };
 use handfast_saga::{signals::accepts_with, template::strings_in};
-use handfast_wire::{self as wire, AcknowledgementStatus, RawJson, ReplyOp, ReplyResult};
+use handfast_wire::{self as wire, RawJson, ReceiptStatus, ReplyOp, ReplyResult};
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
 
@@ -58,7 +58,7 @@ impl ScopedApi<'_> {
         gid: &str,
         signal: wire::SendSignal,
         by: &str,
-    ) -> Result<wire::Acknowledgement, Problem> {
+    ) -> Result<wire::Receipt, Problem> {
         self.signal_sent_at(gid, (&signal, u64::MAX), by).await
     }
 
@@ -71,7 +71,7 @@ impl ScopedApi<'_> {
         gid: &str,
         (signal, sent_ms): (&wire::SendSignal, u64),
         by: &str,
-    ) -> Result<wire::Acknowledgement, Problem> {
+    ) -> Result<wire::Receipt, Problem> {
         let sent = async {
             self.check_transaction(gid).await?;
             let forwarded = |()| ForwardedCommand::Signal(signal.clone()).sent_at(sent_ms, gid, by);
@@ -91,7 +91,7 @@ impl ScopedApi<'_> {
         gid: &str,
         (signal, sent_ms): (&wire::SendSignal, u64),
         by: &str,
-    ) -> Result<wire::Acknowledgement, Problem> {
+    ) -> Result<wire::Receipt, Problem> {
         let data = bounded("data", compact(&signal.data))?;
         let now_ms = self.arrival_ms(gid).min(sent_ms);
         let known = self.api.runs.known(gid).await?;
@@ -111,11 +111,7 @@ impl ScopedApi<'_> {
             && let Some(branch) = ignoring_wait(known, &signal.name, &data)?
         {
             tracing::debug!(gid, by, branch, "a signal is ignored");
-            return Ok(wire::Acknowledgement::new(
-                gid.into(),
-                branch,
-                AcknowledgementStatus::Ignored,
-            ));
+            return Ok(wire::Receipt::new(gid.into(), branch, ReceiptStatus::Ignored));
         }
         self.api.runs.loss().check_signal(gid, known.as_ref())?;
         let name = &*signal.name;
@@ -152,10 +148,10 @@ impl ScopedApi<'_> {
     /// that `first` finds in the records.
     async fn compare_repeat(
         self,
-        mut receipt: wire::Acknowledgement,
+        mut receipt: wire::Receipt,
         data: &str,
         first: impl Fn(&Known, Index) -> Option<&str>,
-    ) -> Result<wire::Acknowledgement, Problem> {
+    ) -> Result<wire::Receipt, Problem> {
         if receipt.differs
             && let Some(known) = self.api.runs.known(&receipt.gid).await?
             && let Some(first) = index_of(&known, &receipt.branch).and_then(|at| first(&known, at))
@@ -176,7 +172,7 @@ impl ScopedApi<'_> {
         gid: &str,
         reply: wire::SendReply,
         by: &str,
-    ) -> Result<wire::Acknowledgement, Problem> {
+    ) -> Result<wire::Receipt, Problem> {
         let content = self.check_transaction(gid).await?;
         let forwarded = |reply| ForwardedCommand::Reply(reply).to(gid, by);
         let here = |reply| self.reply_here((gid, content), reply, by);
@@ -188,7 +184,7 @@ impl ScopedApi<'_> {
         (gid, content): (&str, Option<SagaAndResources>),
         reply: wire::SendReply,
         by: &str,
-    ) -> Result<wire::Acknowledgement, Problem> {
+    ) -> Result<wire::Receipt, Problem> {
         let wire::SendReply { branch, op, result, output, reason } = reply;
         let known = self.api.runs.known(gid).await?;
         let branch = known.as_ref().and_then(|known| self.named(known, &branch)).unwrap_or(branch);
@@ -244,7 +240,7 @@ impl ScopedApi<'_> {
         gid: &str,
         wire::CancelDelivery { branch }: wire::CancelDelivery,
         by: &str,
-    ) -> Result<wire::Acknowledgement, Problem> {
+    ) -> Result<wire::Receipt, Problem> {
         self.check_transaction(gid).await?;
         if self.api.runs.loss().holds_gid(gid) {
             let detail = "the node's log has lost its end, and the delivery may have left since";
@@ -307,7 +303,7 @@ impl ScopedApi<'_> {
         gid: &str,
         command: Command,
         reason: (&str, &str),
-    ) -> Result<wire::Acknowledgement, Problem> {
+    ) -> Result<wire::Receipt, Problem> {
         let answer = self.send_command(gid, command.clone(), reason).await?;
         self.respond(gid, &command, answer)
     }
@@ -335,7 +331,7 @@ impl ScopedApi<'_> {
         gid: &str,
         command: &Command,
         answer: Option<Answer>,
-    ) -> Result<wire::Acknowledgement, Problem> {
+    ) -> Result<wire::Receipt, Problem> {
         let name = command.name();
         let signal = match command {
             Command::Signal { name, .. } => name,
@@ -424,13 +420,13 @@ fn is_missed(known: &Known, at: Index, now_ms: u64) -> bool {
         && is_over_before_turn(known, at, now_ms)
 }
 
-fn receipt(gid: &str, branch: String, status: Receipt) -> wire::Acknowledgement {
+fn receipt(gid: &str, branch: String, status: Receipt) -> wire::Receipt {
     let (status, differs) = match status {
-        Receipt::Taken => (AcknowledgementStatus::Taken, false),
-        Receipt::Kept => (AcknowledgementStatus::Kept, false),
-        Receipt::Repeated { differs } => (AcknowledgementStatus::Repeated, differs),
+        Receipt::Taken => (ReceiptStatus::Taken, false),
+        Receipt::Kept => (ReceiptStatus::Kept, false),
+        Receipt::Repeated { differs } => (ReceiptStatus::Repeated, differs),
     };
-    let mut receipt = wire::Acknowledgement::new(gid.into(), branch, status);
+    let mut receipt = wire::Receipt::new(gid.into(), branch, status);
     receipt.differs = differs;
     receipt
 }

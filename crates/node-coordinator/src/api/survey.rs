@@ -29,8 +29,14 @@ const FIRED_WITHIN: Duration = Duration::from_secs(60);
 /// fire anyway, because the request that moves the clocks may have been dropped.
 const HELD_AT_MOST: Duration = Duration::from_secs(10);
 
-/// A question to all shares. Each answers as the method of the same name. A filter has no labels
-/// and times, which the asking node applies, and which a node of 0.5.0 would refuse.
+/// The filter without its labels, times and order, which the asking node applies. A node of 0.6.0
+/// refuses them in a [`Survey`].
+pub(super) fn for_other_nodes(filter: &wire::ListFilter) -> wire::ListFilter {
+    let label = Vec::new();
+    wire::ListFilter { label, since_ms: None, until_ms: None, order: None, ..filter.clone() }
+}
+
+/// A question to all shares. Each answers as the method of the same name.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Survey {
@@ -78,9 +84,9 @@ impl Survey {
         }
         match self {
             Self::Voting { filter, scope } => {
-                found!(here.voting(here.list_of(filter.into(), &scope)?).await?)
+                found!(here.voting(here.list_of(filter, &scope)?).await?)
             }
-            Self::Troubled { filter, scope } => found!(here.troubled(filter.into(), scope).await?),
+            Self::Troubled { filter, scope } => found!(here.troubled(filter, scope).await?),
             Self::Latest { gids } => found!(here.latest(gids).await?),
             Self::SagaQueues {} => found!(here.isolation.saga_queues().await),
             Self::Census {} => found!(here.census().await?),

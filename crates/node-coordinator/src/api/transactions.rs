@@ -68,13 +68,6 @@ pub enum OperatorCommand {
     Rerun(wire::Rerun),
     /// Moves the time until which a branch waits.
     Reschedule(wire::Reschedule),
-    /// As `Resolve`, with all that an operator can say.
-    ResolveWith {
-        /// The branch, its outcome and output, and the operator's reason.
-        wanted: wire::ResolveRequest,
-        /// Also if the branch can still end by itself, or a later branch would lack a value.
-        anyway: bool,
-    },
     /// Moves the deadline.
     Extend(wire::Extend),
 }
@@ -83,10 +76,10 @@ impl ScopedApi<'_> {
     /// Runs a transaction. A gid that the node makes begins with the first prefix.
     pub async fn begin(
         self,
-        mut wanted: wire::TransactionRequest,
+        mut wanted: wire::BeginTransaction,
         trace: &Trace,
         permit: &dyn Permit,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let begun = async {
             self.scope.check_request(&wanted)?;
             check_labels(&mut wanted)?;
@@ -97,7 +90,7 @@ impl ScopedApi<'_> {
             if wanted.isolation == Some(wire::TransactionIsolation::Snapshot) {
                 return Box::pin(self.read_snapshot(wanted, trace, permit)).await;
             }
-            let forwarded = |mut wanted: wire::TransactionRequest| {
+            let forwarded = |mut wanted: wire::BeginTransaction| {
                 let gid = wanted.gid.get_or_insert_with(|| self.scope.new_gid()).clone();
                 let command = ForwardedCommand::Begin {
                     labels: std::mem::take(&mut wanted.labels),
@@ -108,7 +101,7 @@ impl ScopedApi<'_> {
                 };
                 command.to(&gid, "")
             };
-            let here = |wanted: wire::TransactionRequest| async move {
+            let here = |wanted: wire::BeginTransaction| async move {
                 if wanted.owner.is_some() || wanted.joinable || !wanted.sessions.is_empty() {
                     return Box::pin(self.open((wanted, is_new), trace, permit)).await;
                 }
@@ -133,7 +126,7 @@ impl ScopedApi<'_> {
     /// checked already.
     pub fn plan_transaction(
         self,
-        mut wanted: wire::TransactionRequest,
+        mut wanted: wire::BeginTransaction,
         trace: &Trace,
         permit: &dyn Permit,
     ) -> Result<Begin, Problem> {
@@ -156,11 +149,7 @@ impl ScopedApi<'_> {
     }
 
     /// The current state of a transaction; for an operator `with_values`.
-    pub async fn show(
-        self,
-        gid: &str,
-        with_values: bool,
-    ) -> Result<wire::TransactionView, Problem> {
+    pub async fn show(self, gid: &str, with_values: bool) -> Result<wire::Transaction, Problem> {
         self.check_gid(gid).await?;
         let forwarded = |()| {
             let show = ShowTransaction { gid: gid.into(), scope: self.scope.clone(), with_values };
@@ -200,7 +189,7 @@ impl ScopedApi<'_> {
         gid: &str,
         mut wanted: wire::CommitTransaction,
         by: &str,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let own = std::mem::take(&mut wanted.own_commits);
         let leased = wanted.leased.take();
         let Some(work) = leased else { return self.commit_known(gid, wanted, &own, by).await };
@@ -224,7 +213,7 @@ impl ScopedApi<'_> {
         mut wanted: wire::CommitTransaction,
         own: &[String],
         by: &str,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         self.check_transaction(gid).await?;
         let committed = async {
             self.note_own_commits(gid, own)?;
@@ -259,7 +248,7 @@ impl ScopedApi<'_> {
         gid: &str,
         command: OperatorCommand,
         by: &str,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         if let OperatorCommand::CommitWith(wanted) = command {
             return Box::pin(self.commit(gid, wanted, by)).await;
         }
@@ -292,7 +281,7 @@ impl ScopedApi<'_> {
         gid: &str,
         command: &OperatorCommand,
         by: &str,
-    ) -> Result<Option<wire::TransactionView>, Problem> {
+    ) -> Result<Option<wire::Transaction>, Problem> {
         let (reason, is_retryable, work) = match command {
             OperatorCommand::Abort(why) => (&why.reason, false, None),
             OperatorCommand::AbortWith(it) => (&it.reason, it.retryable, it.leased.clone()),
@@ -371,9 +360,6 @@ impl ScopedApi<'_> {
             }
             OperatorCommand::Edit(edit) => self.checked_edit(gid, *edit).await?,
             OperatorCommand::Resolve { wanted, anyway } => {
-                self.checked_resolve(gid, wanted.into(), anyway).await?
-            }
-            OperatorCommand::ResolveWith { wanted, anyway } => {
                 self.checked_resolve(gid, wanted, anyway).await?
             }
             OperatorCommand::Extend(wire::Extend { by, reason, outlast_barriers, .. }) => {

@@ -57,7 +57,7 @@ impl ScopedApi<'_> {
         self,
         begin: Begin,
         trace: &Trace,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let api = self.api;
         let gid = begin.gid.clone();
         let is_new = begin.is_new;
@@ -72,10 +72,12 @@ impl ScopedApi<'_> {
             && let Some(later) = self.wait_for_earlier_tries(&gid).await?
         {
             // Without the request's branches, whose undos could hit the work of the later try.
-            let mut empty = wire::TransactionRequest::default();
-            empty.gid = Some(gid.clone());
-            empty.open = true;
-            empty.owner = Some("superseded".into());
+            let empty = wire::BeginTransaction {
+                gid: Some(gid.clone()),
+                open: true,
+                owner: Some("superseded".into()),
+                ..Default::default()
+            };
             api.check_and_begin(self.rules.check_request(empty, trace, api.runs.now_ms())?, trace)
                 .await?;
             return self.give_way_to(&gid, &later).await;
@@ -97,7 +99,7 @@ impl ScopedApi<'_> {
 
     /// Aborts a try before its caller has done any work. The caller is told that the gid belongs to
     /// another owner, so this costs no attempt, and every client goes on to the next try.
-    async fn give_way_to(self, gid: &str, other: &str) -> Result<wire::TransactionView, Problem> {
+    async fn give_way_to(self, gid: &str, other: &str) -> Result<wire::Transaction, Problem> {
         let reason = format!("`{other}` is another try of this work, so this try does not run");
         let by = (&*reason, "the node");
         let wait_ms = self.rules.limits.wait_ms_max;

@@ -59,9 +59,7 @@ impl Api {
         let open = |waiting| {
             let state = Some("open".into());
             let waiting = Some(waiting);
-            let mut filter = wire::TransactionFilter::default();
-            filter.state = state;
-            filter.waiting = waiting;
+            let filter = wire::ListFilter { state, waiting, ..Default::default() };
             self.lines_within(filter, scope)
         };
         let (busy, waiting) = tokio::try_join!(open(false), open(true))?;
@@ -117,16 +115,21 @@ impl Api {
     /// A page for a filter that [`is_selected_here`].
     pub(super) async fn list_troubled(
         self: &Arc<Self>,
-        filter: wire::TransactionFilter,
+        filter: wire::ListFilter,
         options: ListOptions,
         scope: Scope,
-    ) -> Result<wire::TransactionList, Rejected> {
+    ) -> Result<wire::TransactionPage, Rejected> {
         let wanted = TroubleFilter::new(filter.clone())?;
         let is_spread = self.runs.scans().has_many_writers();
-        let mut by_state = wire::TransactionFilter::default();
-        by_state.state = filter.state.clone().filter(|state| state != "retrying");
+        let by_state = wire::ListFilter {
+            state: filter.state.clone().filter(|state| state != "retrying"),
+            ..Default::default()
+        };
         List::new(by_state)?;
-        let survey = Survey::Troubled { filter: filter.clone().into(), scope: scope.clone() };
+        let survey = Survey::Troubled {
+            filter: super::survey::for_other_nodes(&filter),
+            scope: scope.clone(),
+        };
         let all = self.role.gather(survey, self.troubled(filter, scope.clone())).await?;
         let unchecked = all.unchecked("failing transactions");
         let away = all.missing;
@@ -149,7 +152,7 @@ impl Api {
             Ok(page_of(transactions, next))
         });
         let mut page = page.await?;
-        let all = List::new(wire::TransactionFilter::default())?;
+        let all = List::new(wire::ListFilter::default())?;
         page.unchecked.extend(unchecked);
         self.add_live_details(&all, &mut page, away).await?;
         Ok(page)
@@ -158,7 +161,7 @@ impl Api {
     /// The failing runs of this coordinator that belong on a page, and one more if there is one.
     pub(super) async fn troubled(
         self: &Arc<Self>,
-        filter: wire::TransactionFilter,
+        filter: wire::ListFilter,
         scope: Scope,
     ) -> Result<SelectedRuns, Rejected> {
         let wanted = TroubleFilter::new(filter)?;
@@ -199,7 +202,7 @@ fn line_from_log(
     gid: &str,
     options: &ListOptions,
     scope: &Scope,
-) -> Result<Option<wire::ListedTransaction>, LogError> {
+) -> Result<Option<wire::TransactionLine>, LogError> {
     let entries = reader.stream(gid)?;
     let mut saved = Saved::default();
     for record in entries.iter().filter_map(|entry| serde_json::from_str(&entry.body).ok()) {
@@ -209,7 +212,7 @@ fn line_from_log(
     let Some(known) = saved.known.as_ref().filter(is_in) else { return Ok(None) };
     let changed_at_ms = entries.last().map_or(0, |entry| entry.at_ms);
     let mut line =
-        wire::ListedTransaction::new(gid.into(), view::state(known.state()), changed_at_ms);
+        wire::TransactionLine::new(gid.into(), view::state(known.state()), changed_at_ms);
     for branch in &known.branches {
         if !branch.resource.is_empty() && !line.resources.contains(&branch.resource) {
             line.resources.push(branch.resource.clone());

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::Execution;
 
 impl Execution {
-    pub(super) fn hide_credentials_in_outputs(&self, view: &mut wire::TransactionView) {
+    pub(super) fn hide_credentials_in_outputs(&self, view: &mut wire::Transaction) {
         for branch in &mut view.branches {
             if branch.output.is_none() && branch.output_json.is_none() && branch.items.is_none() {
                 continue;
@@ -29,7 +29,7 @@ impl Execution {
 
     /// Hides credentials in the values of a view's calls, which may come from the output of any
     /// branch.
-    pub(crate) fn hide_credentials_in_calls(&self, view: &mut wire::TransactionView) {
+    pub(crate) fn hide_credentials_in_calls(&self, view: &mut wire::Transaction) {
         for service in self.services_with_credentials(view) {
             for branch in &mut view.branches {
                 for sent in branch.calls.iter_mut().filter_map(|call| call.sent.as_mut()) {
@@ -45,11 +45,7 @@ impl Execution {
     }
 
     /// Hides credentials in the records of a timeline, before it shortens their outputs.
-    pub(crate) fn hide_credentials_in_records(
-        &self,
-        view: &wire::TransactionView,
-        all: &mut [Entry],
-    ) {
+    pub(crate) fn hide_credentials_in_records(&self, view: &wire::Transaction, all: &mut [Entry]) {
         for service in self.services_with_credentials(view) {
             all.iter_mut().for_each(|entry| hide_in_text(service, &mut entry.body));
         }
@@ -63,7 +59,7 @@ impl Execution {
         }
     }
 
-    fn services_with_credentials(&self, view: &wire::TransactionView) -> Vec<&Service> {
+    fn services_with_credentials(&self, view: &wire::Transaction) -> Vec<&Service> {
         let mut services: Vec<&Service> = Vec::new();
         for branch in &view.branches {
             let service = self.service_with_credentials(&branch.resource);

@@ -18,7 +18,7 @@ use crate::model::{CallKind, response_rules};
 
 impl Execution {
     /// Adds the last status, the cure and the warning of each branch.
-    pub(super) fn add_cures(&self, view: &mut wire::TransactionView, known: &Known) {
+    pub(super) fn add_cures(&self, view: &mut wire::Transaction, known: &Known) {
         let planned = known.plan.iter().flat_map(|plan| &plan.branches);
         for ((at, branch), planned) in (0..).zip(&mut view.branches).zip(planned) {
             let call_ms = planned.patience.call_ms.max(planned.persistence.call_ms);

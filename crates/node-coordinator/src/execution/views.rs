@@ -20,12 +20,7 @@ use crate::{
 
 impl Execution {
     /// The API's view of a transaction; `None` if its machine knows nothing.
-    pub(crate) fn view(
-        &self,
-        gid: &str,
-        saved: &Saved,
-        live: &Live,
-    ) -> Option<wire::TransactionView> {
+    pub(crate) fn view(&self, gid: &str, saved: &Saved, live: &Live) -> Option<wire::Transaction> {
         let mut view = view::transaction(gid, self.runs.cluster(), saved, live)?;
         if saved.known.as_ref().is_some_and(|known| self.runs.loss().holds(gid, known.run)) {
             // The lost part of the log may hold a later decision.
@@ -60,7 +55,7 @@ impl Execution {
 
     /// Adds the outputs that only the participants know: the places of appended events. This waits
     /// for their commit, so that the caller's next append cannot come before them.
-    pub(crate) async fn add_outputs(self: &Arc<Self>, view: &mut wire::TransactionView) {
+    pub(crate) async fn add_outputs(self: &Arc<Self>, view: &mut wire::Transaction) {
         self.isolation.named_locks().wait_for_release(view).await;
         if view.outcome != wire::Outcome::Committed {
             return;
@@ -105,7 +100,7 @@ impl Execution {
         &self,
         gid: &str,
         fingerprint: &str,
-    ) -> Result<Option<wire::TransactionView>, Rejected> {
+    ) -> Result<Option<wire::Transaction>, Rejected> {
         let Some((saved, live)) = self.runs.look(gid).await? else { return Ok(None) };
         if view::fingerprint(&saved, &live).is_some_and(|begun| begun != fingerprint) {
             return Err(Rejected::OtherContent);
@@ -113,7 +108,7 @@ impl Execution {
         Ok(self.view(gid, &saved, &live))
     }
 
-    pub(crate) async fn known_view(&self, gid: &str) -> Option<wire::TransactionView> {
+    pub(crate) async fn known_view(&self, gid: &str) -> Option<wire::Transaction> {
         let (saved, live) = self.runs.look(gid).await.ok()??;
         self.view(gid, &saved, &live)
     }

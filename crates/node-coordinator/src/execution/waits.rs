@@ -20,7 +20,7 @@ use crate::model::{
 
 impl Execution {
     /// Adds when the next attempt or deadline is due, and what the branches wait for.
-    pub(super) fn add_waits(&self, view: &mut wire::TransactionView, saved: &Saved, live: &Live) {
+    pub(super) fn add_waits(&self, view: &mut wire::Transaction, saved: &Saved, live: &Live) {
         use BranchState::{InDoubt, Stuck, Working};
         let known = saved.known.as_ref();
         let Some(run) = view::run(saved, live) else { return };
@@ -81,7 +81,7 @@ impl Execution {
 
     fn add_deadline(
         &self,
-        view: &mut wire::TransactionView,
+        view: &mut wire::Transaction,
         run: RunId,
         recorded_ms: Option<u64>,
         live: &Live,

@@ -288,7 +288,7 @@ impl NamedLocks {
 
     /// To be called before a view says that a transaction has ended: the caller may want its locks
     /// next.
-    pub(crate) async fn wait_for_release(&self, view: &mut wire::TransactionView) {
+    pub(crate) async fn wait_for_release(&self, view: &mut wire::Transaction) {
         let Self::AtOwner(locks) = self else { return };
         if !has_ended(view) {
             return;
@@ -308,7 +308,7 @@ impl NamedLocks {
 
     /// Asks the owner for the locks of an open transaction that has some, or has just moved here.
     /// An operator may have taken one away.
-    pub(crate) async fn refresh(&self, view: &mut wire::TransactionView) {
+    pub(crate) async fn refresh(&self, view: &mut wire::Transaction) {
         let Self::AtOwner(locks) = self else { return };
         if has_ended(view) || view.locks.is_empty() && locks.table.lock().known.holds(&view.gid) {
             return;
@@ -356,7 +356,7 @@ fn may_have_begun(runs: &Runs, gid: &str, known: &Known) -> bool {
     known.is_queued() && runs.loss().holds(gid, known.run)
 }
 
-fn has_ended(view: &wire::TransactionView) -> bool {
+fn has_ended(view: &wire::Transaction) -> bool {
     matches!(view.state, wire::State::Committed | wire::State::Aborted)
 }
 

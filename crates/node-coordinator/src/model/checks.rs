@@ -35,7 +35,7 @@ use handfast_node_base::{
 };
 use handfast_node_features::{events::EVENTS, locks};
 use handfast_participants::Capabilities;
-use handfast_wire::{self as wire, AckWhen, Decide, TransactionRequest, Wait, fence::Dialect};
+use handfast_wire::{self as wire, AckWhen, BeginTransaction, Decide, Wait, fence::Dialect};
 use ring::digest::{SHA256, digest};
 
 use super::{
@@ -112,7 +112,7 @@ impl Rules {
     #[doc(hidden)]
     pub fn check_request(
         &self,
-        mut request: TransactionRequest,
+        mut request: BeginTransaction,
         trace: &Trace,
         now_ms: u64,
     ) -> Result<Begin, Problem> {
@@ -155,7 +155,7 @@ impl Rules {
         };
         let ack: AckWhen = request.ack.unwrap_or_default();
         let locks = self.locks(&request)?;
-        let TransactionRequest { hold, decide, isolation, .. } = request;
+        let BeginTransaction { hold, decide, isolation, .. } = request;
         Ok(Begin {
             gid,
             is_new,
@@ -173,7 +173,7 @@ impl Rules {
         })
     }
 
-    fn check_names(&self, request: &TransactionRequest) -> Result<(), Problem> {
+    fn check_names(&self, request: &BeginTransaction) -> Result<(), Problem> {
         if let Some(gid) = &request.gid {
             self.check_name("gid", gid)?;
             check_path(gid)?;
@@ -181,7 +181,7 @@ impl Rules {
         request.owner.as_deref().map_or(Ok(()), check_owner)
     }
 
-    fn locks(&self, request: &TransactionRequest) -> Result<WantedLocks, Problem> {
+    fn locks(&self, request: &BeginTransaction) -> Result<WantedLocks, Problem> {
         let names = &request.locks;
         let wait_ms = request.lock_wait_ms;
         if names.len() > LOCKS_MAX {
@@ -226,7 +226,7 @@ impl Rules {
     fn branches(
         &self,
         gid: &str,
-        TransactionRequest { branches: wanted, isolation, sessions, .. }: &TransactionRequest,
+        BeginTransaction { branches: wanted, isolation, sessions, .. }: &BeginTransaction,
         terms: Option<&Terms>,
         now_ms: u64,
     ) -> Result<Vec<Branch>, Problem> {
@@ -399,7 +399,7 @@ fn within(field: &str, asked: Option<u64>, max: u64) -> Result<Option<u64>, Prob
     Ok(asked)
 }
 
-fn check_hold(request: &TransactionRequest) -> Result<(), Problem> {
+fn check_hold(request: &BeginTransaction) -> Result<(), Problem> {
     if request.hold && !request.decide.is_log() {
         let detail = "a transaction can be held only if `decide` is `log`";
         return Err(Problem::new(&codes::DECIDE_UNSUPPORTED, detail));
@@ -415,8 +415,8 @@ fn check_hold(request: &TransactionRequest) -> Result<(), Problem> {
 
 /// Two requests with the same gid are the same if their fingerprints are equal. A fingerprint
 /// covers what a request does, but not how long it waits.
-fn fingerprint(request: &TransactionRequest, is_planned: bool) -> String {
-    let TransactionRequest { hold, decide, open, input, ask, branches, locks, owner, .. } = request;
+fn fingerprint(request: &BeginTransaction, is_planned: bool) -> String {
+    let BeginTransaction { hold, decide, open, input, ask, branches, locks, owner, .. } = request;
     // The fingerprint stays in the log, and personal data could be guessed from it.
     let mut branches = Cow::Borrowed(&branches[..]);
     if branches.iter().any(plan::has_personal_data) {

@@ -105,7 +105,7 @@ pub(crate) fn without_exception<'a>(known: &Known, at: Index, answer: &'a str) -
 
 /// The message of an abort, for a place that the role `read` sees, or a log.
 pub fn message_without_exception<'a>(
-    run: &wire::TransactionView,
+    run: &wire::Transaction,
     reason: &'a wire::AbortReason,
 ) -> &'a str {
     let is_cause = |it: &&wire::BranchView| reason.branch.as_ref().is_none_or(|at| *at == it.name);

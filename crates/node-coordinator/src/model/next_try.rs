@@ -52,7 +52,7 @@ impl TryStarter {
     }
 
     /// Whether no try follows this undone run, because it would do and undo the same steps.
-    pub fn gives_up(self, run: &wire::TransactionView) -> bool {
+    pub fn gives_up(self, run: &wire::Transaction) -> bool {
         self == Self::Flow
             && failure(run, self).is_some_and(is_permanent)
             && run.branches.iter().any(may_have_done_step)
@@ -93,7 +93,7 @@ pub(super) fn own_condition(rules: &Rules) -> Option<&str> {
 }
 
 /// Whether another try may follow this run, once it is undone.
-pub(crate) fn may_run_again(run: &wire::TransactionView, starter: TryStarter) -> bool {
+pub(crate) fn may_run_again(run: &wire::Transaction, starter: TryStarter) -> bool {
     failure(run, starter).is_some()
         && !has_taken_signal(run)
         && !has_step_without_undo(run)
@@ -107,7 +107,7 @@ pub fn is_permanent(reason: &AbortReason) -> bool {
 
 /// The reason of an abort, unless that is the saga's own answer, such as a refusal. So either the
 /// fault may pass, or the saga could not use its values.
-pub fn failure(run: &wire::TransactionView, starter: TryStarter) -> Option<&AbortReason> {
+pub fn failure(run: &wire::Transaction, starter: TryStarter) -> Option<&AbortReason> {
     let reason = run.reason.as_ref().filter(|_| !is_last_try(run, starter))?;
     let is_invalid = codes::find(&reason.code).is_some_and(|code| code.status == 422);
     let is_failure =
@@ -120,7 +120,7 @@ pub fn failure(run: &wire::TransactionView, starter: TryStarter) -> Option<&Abor
 ///
 /// The message of a paused run waits for the outcome, or the deadline would drop it unnoticed. That
 /// is not needed if the run announces its abort, and a flow has no place for such a wait.
-pub fn is_last_try(run: &wire::TransactionView, starter: TryStarter) -> bool {
+pub fn is_last_try(run: &wire::Transaction, starter: TryStarter) -> bool {
     let announces_abort = || run.branches.iter().any(|it| it.when == Some(When::Aborted));
     has_waited(run)
         || has_line_before_abort(run, &[PAUSED])
@@ -128,12 +128,12 @@ pub fn is_last_try(run: &wire::TransactionView, starter: TryStarter) -> bool {
 }
 
 /// Whether the run has waited for a signal, a time or a reply.
-fn has_waited(run: &wire::TransactionView) -> bool {
+fn has_waited(run: &wire::Transaction) -> bool {
     has_line_before_abort(run, &[WAITS, ACCEPTED_FOR_LATER])
 }
 
 /// A wait after the abort, as for the reply to an undo, acknowledges nothing.
-fn has_line_before_abort(run: &wire::TransactionView, kinds: &[&str]) -> bool {
+fn has_line_before_abort(run: &wire::Transaction, kinds: &[&str]) -> bool {
     let counts_all = announces_any_abort(run);
     let lines = run.timeline.iter().map(|entry| entry.what.as_str());
     lines
@@ -144,7 +144,7 @@ fn has_line_before_abort(run: &wire::TransactionView, kinds: &[&str]) -> bool {
 /// Whether it has a delivery with `when: aborted` that is not left to the last try, as in a run of
 /// an earlier release. An abort that was final there stays so: the message is acknowledged, and a
 /// duplicate must not commit after that delivery.
-fn announces_any_abort(run: &wire::TransactionView) -> bool {
+fn announces_any_abort(run: &wire::Transaction) -> bool {
     let is_marked = |it: &BranchView| it.only_if.as_deref().is_some_and(has_mark);
     split(&run.gid).1 < TRIES_MAX
         && run.branches.iter().any(|it| it.when == Some(When::Aborted) && !is_marked(it))
@@ -155,17 +155,17 @@ fn has_mark(only_if: &str) -> bool {
 }
 
 /// Whether the run has received a signal, which another try would not get again.
-pub fn has_taken_signal(run: &wire::TransactionView) -> bool {
+pub fn has_taken_signal(run: &wire::Transaction) -> bool {
     run.timeline.iter().any(|entry| entry.what == SIGNAL)
 }
 
 /// Whether a step may have been done that nothing undoes.
-pub fn has_step_without_undo(run: &wire::TransactionView) -> bool {
+pub fn has_step_without_undo(run: &wire::Transaction) -> bool {
     steps_without_undo(run).next().is_some()
 }
 
 /// The names of the steps that may have been done, and that nothing undoes.
-pub(crate) fn steps_without_undo(run: &wire::TransactionView) -> impl Iterator<Item = &str> {
+pub(crate) fn steps_without_undo(run: &wire::Transaction) -> impl Iterator<Item = &str> {
     let has_undo = |branch: &BranchView| branch.calls.iter().any(|call| call.verb == "undo");
     let steps = run.branches.iter().filter(move |it| may_have_done_step(it) && !has_undo(it));
     steps.map(|step| step.name.as_str())
@@ -179,7 +179,7 @@ fn may_have_done_step(branch: &BranchView) -> bool {
 }
 
 /// Whether the input, the definition or a service's code must change before a run can succeed.
-fn lacks_values(run: &wire::TransactionView, reason: &AbortReason) -> bool {
+fn lacks_values(run: &wire::Transaction, reason: &AbortReason) -> bool {
     let code = reason.code.as_str();
     let branch = run.branches.iter().find(|it| Some(&it.name) == reason.branch.as_ref());
     if code == codes::SERVICE_REFUSED.name {
@@ -198,7 +198,7 @@ fn lacks_values(run: &wire::TransactionView, reason: &AbortReason) -> bool {
 }
 
 /// Whether a branch is a function, in a worker or on a route.
-fn is_saga_function(run: &wire::TransactionView, branch: &BranchView) -> bool {
+fn is_saga_function(run: &wire::Transaction, branch: &BranchView) -> bool {
     let is_on_route =
         |saga: &String| branch.calls.iter().any(|it| is_function_path(&it.call, saga));
     is_function(branch) || run.saga.as_ref().is_some_and(is_on_route)

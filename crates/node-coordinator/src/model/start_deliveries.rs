@@ -284,7 +284,7 @@ pub(crate) fn filled_starts(
 }
 
 /// The output of a start that is done. The log has none for a delivery, so it is derived.
-pub(super) fn output(start: &Call, input: &str, parent: &wire::TransactionView) -> Option<Json> {
+pub(super) fn output(start: &Call, input: &str, parent: &wire::Transaction) -> Option<Json> {
     let output_of = |branch: &wire::BranchView| {
         let json = branch.output_json.clone().or(branch.output.as_ref().map(Json::to_string))?;
         Some((branch.name.clone(), Proof(json)))

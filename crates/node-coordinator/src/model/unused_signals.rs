@@ -205,7 +205,7 @@ impl UnusedSignal {
     pub(crate) fn plan(&self, rules: &Rules, now_ms: u64) -> Result<Begin, Problem> {
         let unreadable = |why: String| Problem::new(&codes::BUG_HERE, why);
         let name = if self.wait.name == "undo" { "undo-signal" } else { "undo" };
-        let mut request = wire::TransactionRequest::default();
+        let mut request = wire::BeginTransaction::default();
         request.branches.push(self.wait.clone());
         if let Some(undo) = &self.undo {
             let undo = serde_json::from_str(undo).map_err(|it| unreadable(it.to_string()))?;

@@ -39,12 +39,12 @@ pub(crate) use timeline::{add_attempts, add_timeline, dry_record};
 pub(crate) use values::add_values;
 
 /// A transaction of which only the gid is known here. It may not exist.
-pub(crate) fn unknown(gid: &str) -> wire::TransactionView {
+pub(crate) fn unknown(gid: &str) -> wire::Transaction {
     bare(gid, wire::Outcome::Unknown, wire::State::Preparing)
 }
 
 /// A transaction that is in the log, and whose state is not known here.
-pub(crate) fn recorded(gid: &str) -> wire::TransactionView {
+pub(crate) fn recorded(gid: &str) -> wire::Transaction {
     bare(gid, wire::Outcome::Unknown, wire::State::Running)
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn recorded(gid: &str) -> wire::TransactionView {
 pub(crate) fn queued(
     gid: &str,
     QueuedTransaction { branches, waits_for }: QueuedTransaction,
-) -> wire::TransactionView {
+) -> wire::Transaction {
     let blocked = waits_for.as_ref().map(|(at, _)| usize::from(*at));
     let branch = |(at, (name, resource)): (usize, &(String, String))| {
         let state = if blocked == Some(at) { BranchState::Working } else { BranchState::Waiting };
@@ -64,8 +64,8 @@ pub(crate) fn queued(
     view
 }
 
-fn bare(gid: &str, outcome: wire::Outcome, state: wire::State) -> wire::TransactionView {
-    wire::TransactionView::new(gid.into(), outcome, state)
+fn bare(gid: &str, outcome: wire::Outcome, state: wire::State) -> wire::Transaction {
+    wire::Transaction::new(gid.into(), outcome, state)
 }
 
 /// The statements of the session branch with this id.
@@ -82,7 +82,7 @@ pub(crate) fn answered(
     gid: &str,
     answer: Answer,
     ack: AckWhen,
-) -> Result<wire::TransactionView, Rejected> {
+) -> Result<wire::Transaction, Rejected> {
     use wire::{Outcome, State};
     match answer {
         Answer::Committed => {
@@ -204,7 +204,7 @@ pub(crate) fn transaction(
     cluster: &Cluster,
     saved: &Saved,
     live: &Live,
-) -> Option<wire::TransactionView> {
+) -> Option<wire::Transaction> {
     let id = |run: RunId, index: usize| {
         let index = Index::try_from(index).unwrap_or(Index::MAX);
         BranchId { cluster: cluster.clone(), run, index }.to_string()
@@ -353,7 +353,7 @@ pub(crate) struct QueuedTransaction {
 }
 
 /// Adds what a transaction waits for in the queue, to the branch that has to wait.
-pub(crate) fn add_turn(view: &mut wire::TransactionView, waits_for: Option<(Index, String)>) {
+pub(crate) fn add_turn(view: &mut wire::Transaction, waits_for: Option<(Index, String)>) {
     if let Some((at, others)) = waits_for
         && let Some(branch) = view.branches.get_mut(usize::from(at))
     {

@@ -43,13 +43,13 @@ pub(crate) struct TransactionAnswer {
 
 /// A transaction as users see it, still without its timeline.
 pub(crate) struct ViewWithAttempts {
-    pub(crate) view: wire::TransactionView,
+    pub(crate) view: wire::Transaction,
     pub(crate) attempts: Vec<Attempt>,
 }
 
 impl ViewWithAttempts {
     /// Adds the timeline; `entries` are the records of the transaction.
-    pub(crate) fn with_timeline(self, entries: &[Entry]) -> wire::TransactionView {
+    pub(crate) fn with_timeline(self, entries: &[Entry]) -> wire::Transaction {
         let Self { mut view, attempts } = self;
         view::add_timeline(&mut view, entries);
         view::add_attempts(&mut view, &attempts);

@@ -263,7 +263,7 @@ impl Spans {
         &self,
         partition: &Partition<Transaction>,
         effects: &Effects<Transaction>,
-        view_of: impl Fn(&str, &Saved, &Live) -> Option<wire::TransactionView>,
+        view_of: impl Fn(&str, &Saved, &Live) -> Option<wire::Transaction>,
     ) {
         let Some(tracer) = &self.0 else { return };
         for (gid, effect) in effects {

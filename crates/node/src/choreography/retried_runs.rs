@@ -65,7 +65,7 @@ pub(crate) struct RetriedRuns<'a> {
     /// If it is set, the walk waits for an open run only until then, and not for a stuck one.
     pub until: Option<Instant>,
     /// The run as it was when the walk settled.
-    pub settled: Option<wire::TransactionView>,
+    pub settled: Option<wire::Transaction>,
     backoff: Backoff,
 }
 
@@ -102,7 +102,7 @@ impl<'a> RetriedRuns<'a> {
         Ok(api.may_have_later_try(self.first_gid).await?)
     }
 
-    pub async fn find(&self) -> Result<Option<wire::TransactionView>, Problem> {
+    pub async fn find(&self) -> Result<Option<wire::Transaction>, Problem> {
         match self.transactions.unscoped().show(&self.gid(), true).await {
             Err(problem) if problem.wire().code == codes::NO_SUCH_TRANSACTION.name => Ok(None),
             run => run.map(Some),
@@ -111,7 +111,7 @@ impl<'a> RetriedRuns<'a> {
 
     /// Goes to the next try if that is known, and this run has aborted and is erased, which hides
     /// whether another was to follow. Returns whether it did.
-    pub async fn pass_erased(&mut self, run: &wire::TransactionView) -> Result<bool, Problem> {
+    pub async fn pass_erased(&mut self, run: &wire::Transaction) -> Result<bool, Problem> {
         if !run.erased || run.outcome != Outcome::Aborted || self.number >= TRIES_MAX {
             return Ok(false);
         }
@@ -131,7 +131,7 @@ impl<'a> RetriedRuns<'a> {
     /// has begun one.
     pub async fn next<E: From<Problem>>(
         &mut self,
-        check: impl Fn(&wire::TransactionView, bool) -> Result<(), E>,
+        check: impl Fn(&wire::Transaction, bool) -> Result<(), E>,
     ) -> Result<NextStep, E> {
         loop {
             let Some(run) = self.find().await? else {
@@ -169,18 +169,18 @@ impl<'a> RetriedRuns<'a> {
 
 /// Until its point of no return is done, a refusal of that step can still abort a run. If the step
 /// is stuck, it is the operator's matter, and no further try follows.
-fn has_passed_no_return(run: &wire::TransactionView) -> bool {
+fn has_passed_no_return(run: &wire::Transaction) -> bool {
     let is_over = |state| matches!(state, BranchState::Done | BranchState::Stuck);
     run.past_no_return && run.branches.iter().any(|it| it.no_return && is_over(it.state))
 }
 
 /// Whether its undos are over. A delayed delivery after them may wait for days.
-fn is_undone(run: &wire::TransactionView) -> bool {
+fn is_undone(run: &wire::Transaction) -> bool {
     let is_delayed = |it: &wire::BranchView| it.when == Some(When::Aborted) && it.waiting.is_some();
     run.state == State::Aborted || run.branches.iter().any(is_delayed)
 }
 
-pub(crate) fn fate(run: &wire::TransactionView, starter: TryStarter) -> Fate {
+pub(crate) fn fate(run: &wire::Transaction, starter: TryStarter) -> Fate {
     match run.outcome {
         Outcome::Committed => return Fate::Kept,
         Outcome::Unknown if next_try::is_last_try(run, starter) || has_passed_no_return(run) => {

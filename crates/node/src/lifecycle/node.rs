@@ -237,7 +237,7 @@ impl Node {
     /// # Errors
     /// Some data may be left. The request can be repeated.
     pub async fn erase(&self, wanted: Erase, scope: &Scope, by: &str) -> Result<BulkDone, Problem> {
-        let transactions = self.transactions().api_within(scope);
+        let transactions = self.transactions().within(scope);
         let plan = transactions.plan_erasure(wanted).await?;
         self.0.features.outboxes.erase_copies(&plan.gids()).await?;
         transactions.erase(plan, by).await

@@ -238,7 +238,7 @@ impl Shared {
             coordinator.api().census_within(scope),
             coordinator.cluster_resources(),
             meter.measure(Some(scope)),
-            self.transactions.api_within(scope).workers()
+            self.transactions.within(scope).workers()
         );
         let Measured { reading, damaged, damaged_gids, refused, outcomes, .. } = measured;
         let ((mut counts, mut concerns), uncounted) = census?;

@@ -107,7 +107,7 @@ impl Search<'_> {
 
     /// Those of these transactions that are in scope.
     async fn own(&self, found: Vec<Found>) -> Result<Vec<Found>, Problem> {
-        let transactions = self.transactions.api_within(self.scope);
+        let transactions = self.transactions.within(self.scope);
         let mut own = Vec::new();
         for one in found {
             if transactions.has(&one.name).await? {
@@ -153,9 +153,7 @@ impl Search<'_> {
             return Ok(Searched::default());
         }
         let limit = u32::try_from(FOUND_MAX + 1).ok();
-        let mut filter = wire::TransactionFilter::default();
-        filter.prefix = Some(text.into());
-        filter.limit = limit;
+        let filter = wire::ListFilter { prefix: Some(text.into()), limit, ..Default::default() };
         let page = self.transactions.coordinator().api().list_within(filter, self.scope).await?;
         let gids = page.transactions.into_iter().map(|line| line.gid);
         let mut part = named("transaction", text, gids, page.next.is_some());

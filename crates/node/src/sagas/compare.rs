@@ -18,10 +18,10 @@ impl Definitions {
     pub async fn compare_as_shown(
         &self,
         name: &str,
-        definition: &wire::Definition,
-        shown: fn(wire::Definition) -> wire::Definition,
-    ) -> Result<wire::StoredDefinition, Problem> {
-        let stored = self.stored(name, Some(definition.version)).await?;
+        definition: &wire::SagaDefinition,
+        shown: fn(wire::SagaDefinition) -> wire::SagaDefinition,
+    ) -> Result<wire::Saga, Problem> {
+        let stored = self.show(name, Some(definition.version)).await?;
         let sent = self.version_of(shown(definition.clone()), Some(&stored));
         let kept = self.version_of(shown(stored.definition.clone()), None);
         if limits::is_same_version(&sent, &kept) {
@@ -35,9 +35,9 @@ impl Definitions {
     /// one's edition, if the difference does not matter to the sender.
     pub(super) fn version_of(
         &self,
-        mut definition: wire::Definition,
-        stored: Option<&wire::StoredDefinition>,
-    ) -> wire::Definition {
+        mut definition: wire::SagaDefinition,
+        stored: Option<&wire::Saga>,
+    ) -> wire::SagaDefinition {
         limits::take(&mut definition);
         if let Some(stored) = stored
             && edition::fits_stored(&definition, self.key_source, &stored.definition)
@@ -49,8 +49,8 @@ impl Definitions {
 }
 
 /// The refusal of a definition whose version is stored with other content.
-pub(super) fn version_taken(sent: &wire::Definition, stored: &wire::Definition) -> Problem {
-    let wire::Definition { name, version, .. } = stored;
+pub(super) fn version_taken(sent: &wire::SagaDefinition, stored: &wire::SagaDefinition) -> Problem {
+    let wire::SagaDefinition { name, version, .. } = stored;
     let [sent, stored] = [sent, stored].map(|it| serde_json::to_value(it).expect("text keys only"));
     let path = difference(&sent, &stored).join(".");
     let detail =

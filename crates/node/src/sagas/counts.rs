@@ -115,9 +115,9 @@ impl Counts {
         &self,
         coordinator: &Coordinator,
         name: &str,
-        versions: &[&wire::Definition],
+        versions: &[&wire::SagaDefinition],
         scope: &Scope,
-    ) -> Result<wire::RunCounts, Rejected> {
+    ) -> Result<wire::SagaRuns, Rejected> {
         let open = async {
             if scope.prefixes().is_some() {
                 return Open::within(coordinator, name, versions, scope).await.map(Arc::new);
@@ -143,7 +143,7 @@ impl Counts {
                 }
             }
         }
-        let mut counts = wire::RunCounts::default();
+        let mut counts = wire::SagaRuns::default();
         counts.name = name.into();
         counts.counted_at_ms = open.at_ms;
         counts.window = window.view();
@@ -174,13 +174,12 @@ impl Open {
     async fn within(
         coordinator: &Coordinator,
         name: &str,
-        versions: &[&wire::Definition],
+        versions: &[&wire::SagaDefinition],
         scope: &Scope,
     ) -> Result<Self, Rejected> {
         let mut open = Self::count(coordinator, scope.clone()).await?;
-        let mut filter = wire::TransactionFilter::default();
-        filter.saga = Some(name.into());
-        filter.waiting = Some(true);
+        let filter =
+            wire::ListFilter { saga: Some(name.into()), waiting: Some(true), ..Default::default() };
         let page = coordinator.api().lines_within(filter, scope).await?;
         open.unchecked.extend(page.unchecked);
         for definition in versions {
@@ -270,8 +269,8 @@ pub(super) fn add_example(runs: &mut wire::SomeRuns, gid: &str) {
     }
 }
 
-fn version(definition: &wire::Definition, open: &Open, window: &Window) -> wire::VersionRuns {
-    let wire::Definition { name, version, branches, .. } = definition;
+fn version(definition: &wire::SagaDefinition, open: &Open, window: &Window) -> wire::VersionRuns {
+    let wire::SagaDefinition { name, version, branches, .. } = definition;
     let mut runs = open.versions.get(&*format!("{name}@{version}")).cloned().unwrap_or_default();
     runs.version = *version;
     runs.branches.resize_with(branches.len(), Default::default);

@@ -9,19 +9,19 @@ mod fitting_rules;
 
 use handfast_node_base::problem::{Problem, codes};
 use handfast_node_coordinator::checks::Rules;
-use handfast_wire::{self as wire, Definition, FindingLevel, SagaFinding};
+use handfast_wire::{self as wire, FindingLevel, SagaDefinition, SagaFinding};
 
 pub(super) use self::{every_run::check_runs_can_begin, fitting_rules::ResourceKind};
 use super::BYTES_MAX;
 
 /// The errors of a definition, or, if there are none, its warnings. `now_ms` is the time since
 /// 1970.
-pub fn findings(definition: &Definition, now_ms: u64) -> Vec<SagaFinding> {
-    check(definition, now_ms).err().unwrap_or_else(|| handfast_saga::definition::lint(definition))
+pub fn findings(definition: &SagaDefinition, now_ms: u64) -> Vec<SagaFinding> {
+    check(definition, now_ms).err().unwrap_or_else(|| handfast_saga::lint(definition))
 }
 
 /// The reasons why no node would store a definition.
-pub fn errors(definition: &Definition, now_ms: u64) -> Vec<SagaFinding> {
+pub fn errors(definition: &SagaDefinition, now_ms: u64) -> Vec<SagaFinding> {
     let mut errors = findings(definition, now_ms);
     errors.retain(|finding| finding.level == FindingLevel::Error);
     errors
@@ -29,9 +29,9 @@ pub fn errors(definition: &Definition, now_ms: u64) -> Vec<SagaFinding> {
 
 /// Returns the rules of a node that could run the definition. An earlier release may have stored
 /// it, so it need not pass as a new version.
-pub(super) fn check(definition: &Definition, now_ms: u64) -> Result<Rules, Vec<SagaFinding>> {
+pub(super) fn check(definition: &SagaDefinition, now_ms: u64) -> Result<Rules, Vec<SagaFinding>> {
     check_size(definition).map_err(|problem| vec![finding(problem)])?;
-    let errors = handfast_saga::definition::validate(definition);
+    let errors = handfast_saga::validate(definition);
     if !errors.is_empty() {
         return Err(errors);
     }
@@ -42,7 +42,7 @@ pub(super) fn check(definition: &Definition, now_ms: u64) -> Result<Rules, Vec<S
 }
 
 /// This check comes first, because the others take longer for a longer definition.
-pub(super) fn check_size(definition: &Definition) -> Result<(), Problem> {
+pub(super) fn check_size(definition: &SagaDefinition) -> Result<(), Problem> {
     let bytes = serde_json::to_vec(definition).expect("text keys only").len();
     if bytes > BYTES_MAX {
         let why = format!("it has {bytes} bytes; the limit is {BYTES_MAX}");

@@ -6,7 +6,7 @@ use handfast_core::{plan::Call, work::Work};
 use handfast_node_coordinator::{Begin, Coordinator, next_try::TryStarter};
 use handfast_node_features::events::BranchWork;
 use handfast_saga::messages_of;
-use handfast_wire::{Definition, Message, RawJson, template::constant};
+use handfast_wire::{Message, RawJson, SagaDefinition, template::constant};
 use serde_json::value::RawValue;
 
 /// A longer id is not passed on: it would be stored with every message of the run.
@@ -26,7 +26,7 @@ pub(crate) struct Caused {
 
 impl Caused {
     /// Gives both ids to each message and event of a run that has none of its own.
-    pub(super) fn pass_on(&self, definition: &Definition, begin: &mut Begin) {
+    pub(super) fn pass_on(&self, definition: &SagaDefinition, begin: &mut Begin) {
         if self.correlationid.is_none() && self.causationid.is_none() {
             return;
         }
@@ -85,7 +85,7 @@ impl Caused {
 }
 
 /// Lets the checks of brokers look at the destinations that a saga names without templates.
-pub(super) fn name_destinations(coordinator: &Coordinator, definition: &Definition) {
+pub(super) fn name_destinations(coordinator: &Coordinator, definition: &SagaDefinition) {
     for branch in &definition.branches {
         let named = messages_of(branch).filter_map(|(_, message)| constant(message.to.as_ref()?));
         coordinator.participants().name_destinations(&branch.resource, named);

@@ -65,7 +65,7 @@ impl AllStarts {
     }
 
     /// `None` if no transaction may start this version.
-    pub(super) fn of(&self, saga: &wire::Definition) -> Option<wire::PendingStarts> {
+    pub(super) fn of(&self, saga: &wire::SagaDefinition) -> Option<wire::PendingStarts> {
         let mut starts = wire::PendingStarts::default();
         starts.version = saga.version;
         starts.transactions.clone_from(self.0.get(&format!("{}@{}", saga.name, saga.version))?);

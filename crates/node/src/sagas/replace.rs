@@ -22,12 +22,14 @@ impl Definitions {
     }
 
     /// Logs that this definition has replaced another, and returns the warning for its sender.
-    pub(super) async fn report_replacement(&self, new: &wire::Definition) -> wire::SagaFinding {
+    pub(super) async fn report_replacement(&self, new: &wire::SagaDefinition) -> wire::SagaFinding {
         let saga = format!("{}@{}", new.name, new.version);
         tracing::warn!(saga, "a changed definition has replaced its version");
-        let mut filter = wire::TransactionFilter::default();
-        filter.saga = Some(saga.clone());
-        filter.state = Some("open".into());
+        let filter = wire::ListFilter {
+            saga: Some(saga.clone()),
+            state: Some("open".into()),
+            ..Default::default()
+        };
         let page = self.transactions.coordinator().api().lines_within(filter, &self.scope).await;
         let runs = page.map_or_else(|_| "its open runs are not known".into(), |it| open_runs(&it));
         wire::SagaFinding {
@@ -40,7 +42,7 @@ impl Definitions {
     }
 }
 
-fn open_runs(page: &wire::TransactionList) -> String {
+fn open_runs(page: &wire::TransactionPage) -> String {
     let count = page.transactions.len();
     let gids = page.transactions.iter().take(GIDS_MAX).map(|run| run.gid.as_str());
     let gids = Vec::from_iter(gids.chain((count > GIDS_MAX).then_some("…"))).join(", ");

@@ -176,7 +176,7 @@ impl RestartRun {
 
     async fn run_here(&self, definitions: &Definitions) -> Result<RestartResult, Problem> {
         definitions.transactions.check_active().await?;
-        let transactions = definitions.transactions.api_within(&self.scope);
+        let transactions = definitions.transactions.within(&self.scope);
         let mut check = Box::pin(transactions.check_restart(&self.gid)).await?;
         if let Some(next) = check.known.next_try() {
             let saga = saga_of(&check.known)?.0;
@@ -242,7 +242,7 @@ impl RestartRun {
         let mut restarted = self.response(saga, &wanted);
         if !self.dry_run {
             definitions.mark_restarted(saga, &self.gid).await?;
-            let transactions = definitions.transactions.api_within(&self.scope);
+            let transactions = definitions.transactions.within(&self.scope);
             let reason = (&*self.reason, &*self.by);
             let stored =
                 transactions.record_restart(&self.gid, &wanted, self.is_bulk, reason).await?;

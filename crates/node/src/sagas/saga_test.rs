@@ -27,7 +27,7 @@ use handfast_node_coordinator::{
 use handfast_node_features::events::EVENTS;
 use handfast_participants::Start;
 use handfast_saga::{Schema, pausing_at_faults, pausing_steps};
-use handfast_wire::{Branch, Definition, SagaFinding};
+use handfast_wire::{Branch, SagaDefinition, SagaFinding};
 use serde_json::Value;
 
 pub use self::{
@@ -44,7 +44,7 @@ const GID: &str = "test";
 
 /// A definition that is ready to be tested.
 pub struct SagaTest {
-    definition: Definition,
+    definition: SagaDefinition,
     schema: Schema,
     rules: Rules,
     needed: NeededValues,
@@ -67,7 +67,7 @@ impl SagaTest {
     ///
     /// # Errors
     /// Why the definition cannot run.
-    pub fn new(definition: Definition, start_ms: u64) -> Result<Self, Vec<SagaFinding>> {
+    pub fn new(definition: SagaDefinition, start_ms: u64) -> Result<Self, Vec<SagaFinding>> {
         let rules = lint::check(&definition, start_ms)?;
         let schema = Schema::compile_new(&definition).map_err(|error| vec![error])?;
         let branches = &definition.branches;
@@ -120,7 +120,7 @@ impl SagaTest {
     /// The checked request of a run.
     fn begin(&self, input: &Value) -> Result<Begin, String> {
         let (gid, input) = (Some(GID.into()), Some(input.clone()));
-        let request = handfast_saga::definition::begin(&self.definition, &self.schema, gid, input);
+        let request = handfast_saga::begin(&self.definition, &self.schema, gid, input);
         let request = request.map_err(|findings| {
             Vec::from_iter(findings.into_iter().map(|finding| finding.message)).join("; ")
         })?;

@@ -46,8 +46,8 @@ impl Definitions {
     /// Checks the names of a run, with its input filled in.
     pub(super) fn check_names(
         &self,
-        definition: &wire::Definition,
-        run: &wire::TransactionRequest,
+        definition: &wire::SagaDefinition,
+        run: &wire::BeginTransaction,
     ) -> Result<(), Problem> {
         match self.scope.sagas() {
             _ if self.scope.prefixes().is_none() => Ok(()),
@@ -58,7 +58,7 @@ impl Definitions {
 
     /// Checks a new version. Others may run it with wider scopes, so it is the token's own text.
     /// And it replaces the last one, so that must be a text that the token could have sent.
-    pub(super) fn check_store(&self, new: &wire::Definition) -> Result<(), Problem> {
+    pub(super) fn check_store(&self, new: &wire::SagaDefinition) -> Result<(), Problem> {
         let scope = &self.scope;
         if scope.is_all() {
             return Ok(());
@@ -90,7 +90,7 @@ impl Definitions {
 }
 
 /// The sagas that a definition starts, each with its version if that is written.
-fn started_sagas(definition: &wire::Definition) -> impl Iterator<Item = (String, Option<u32>)> {
+fn started_sagas(definition: &wire::SagaDefinition) -> impl Iterator<Item = (String, Option<u32>)> {
     definition.branches.iter().filter_map(|branch| {
         let saga = saga_started_by(branch)?;
         let version = branch.act.as_ref()?.body.as_ref()?["version"].as_u64();
@@ -98,6 +98,6 @@ fn started_sagas(definition: &wire::Definition) -> impl Iterator<Item = (String,
     })
 }
 
-pub(super) fn has(scope: &Scope, definition: &wire::Definition) -> bool {
+pub(super) fn has(scope: &Scope, definition: &wire::SagaDefinition) -> bool {
     scope.has_saga(&definition.name, definition.branches.iter().map(|it| it.resource.as_str()))
 }

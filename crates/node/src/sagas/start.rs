@@ -39,7 +39,7 @@ pub struct Start {
     /// The name of the saga.
     pub(crate) saga: String,
     /// The gid, input, version and labels, and when the caller wants its response.
-    pub(crate) request: wire::RunRequest,
+    pub(crate) request: wire::RunSaga,
     pub(crate) origin: StartOrigin,
     /// When its row was written, if it comes from an outbox table.
     pub(crate) row_written_ms: Option<u64>,
@@ -78,7 +78,7 @@ pub(crate) struct AbortedRun {
 
 impl Start {
     /// A start that is asked for through the API.
-    pub fn new(saga: &str, request: wire::RunRequest) -> Self {
+    pub fn new(saga: &str, request: wire::RunSaga) -> Self {
         Self {
             saga: saga.into(),
             request,
@@ -116,7 +116,7 @@ impl Definitions {
         &self,
         start: Start,
         permit: &dyn Permit,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         self.transactions.check_active().await?;
         let definitions = &self.within(&start.scope);
         let here = async |mut start: Start| {
@@ -159,8 +159,8 @@ impl<'a> StartAtHolder<'a> {
     /// The caller's response: the run, or its newest try if an operator has restarted it.
     async fn run_or_newest_try(
         &self,
-        request: wire::RunRequest,
-    ) -> Result<wire::TransactionView, Problem> {
+        request: wire::RunSaga,
+    ) -> Result<wire::Transaction, Problem> {
         let Self { definitions, start, .. } = *self;
         let follows_restarts = request.gid.is_some()
             && matches!(start.origin, StartOrigin::Request | StartOrigin::Commit(_));

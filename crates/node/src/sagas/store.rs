@@ -26,12 +26,12 @@ use handfast_core::id::Cluster;
 use handfast_log::{Documents, LogError};
 use handfast_saga::limits;
 use handfast_storage::{Collection, Directory, Part, Storage as _};
-use handfast_wire::{SagaLine, StoredDefinition};
+use handfast_wire::{Saga, SagaLine};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{sync::Semaphore, time::timeout};
 
-pub(super) use self::version::StoredVersion;
+pub use self::version::StoredVersion;
 use self::version::VersionDocument;
 
 /// The maximum number of versions of all sagas together.
@@ -223,9 +223,9 @@ impl Sagas {
     ///
     /// # Errors
     /// The version is not stored. After [`NotKept::Io`], it may be.
-    pub(super) fn store(
+    pub fn store(
         &self,
-        mut saga: StoredDefinition,
+        mut saga: Saga,
         marked_route: Option<String>,
     ) -> Result<Arc<StoredVersion>, NotKept> {
         let _adding = self.adding.lock();
@@ -331,7 +331,7 @@ impl Sagas {
     }
 
     /// A version of a saga; the last one that is not withdrawn if `version` is `None`.
-    pub(super) fn version(&self, name: &str, version: Option<u32>) -> Option<Arc<StoredVersion>> {
+    pub fn version(&self, name: &str, version: Option<u32>) -> Option<Arc<StoredVersion>> {
         let kept = self.lock();
         let versions = kept.get(name)?;
         match version {
@@ -406,6 +406,6 @@ fn io_error(error: LogError) -> io::Error {
 }
 
 /// No two versions have the same name, because versions contain no dot.
-fn document_name(saga: &StoredDefinition) -> String {
+fn document_name(saga: &Saga) -> String {
     format!("{}.{}.json", saga.definition.name, saga.definition.version)
 }

@@ -131,9 +131,8 @@ async fn a_mixed_transaction_refuses_snapshots_until_it_is_resolved() {
     assert!(world.refusal().await.contains("`t-17`"));
     world.restart().await;
     assert!(world.refusal().await.contains("`t-17`"));
-    let (branch, outcome, reason) = ("b".into(), wire::Outcome::Aborted, "seen".into());
     let resolve = OperatorCommand::Resolve {
-        wanted: wire::Resolve { branch, outcome, reason },
+        wanted: wire::Resolve::new("b", wire::Outcome::Aborted, "seen"),
         anyway: false,
     };
     world.node.transactions().command("t-17", resolve, "test").await.unwrap();

@@ -2,7 +2,8 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use handfast_node::{context::Unlimited, coordinator::checks::Trace};
+use handfast_node::context::Unlimited;
+use handfast_node::sagas::Start;
 use handfast_wire::{self as wire, Outcome};
 use serde_json::json;
 
@@ -125,7 +126,7 @@ async fn a_later_try_is_found_when_the_first_ones_are_forgotten() {
     world.apply(1, &[paid()]).await;
     let input = json!({ "o": 1, "n": "one" });
     let run = from(json!({ "gid": "o-1:try3", "input": input }));
-    world.node.sagas().run("order", run, &Trace::default(), &Unlimited).await.unwrap();
+    world.node.sagas().start(Start::new("order", run), &Unlimited).await.unwrap();
     world.append("a", "Placed", input).await;
     world.append("a", "Paid", json!({ "o": 1 })).await;
     assert_eq!(world.outcome("o-1:try3").await, Outcome::Committed);

@@ -2,7 +2,8 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use handfast_node::{context::Unlimited, coordinator::checks::Trace};
+use handfast_node::context::Unlimited;
+use handfast_node::sagas::Start;
 use handfast_wire::Outcome;
 use serde_json::{Value, json};
 
@@ -34,7 +35,7 @@ impl World {
     /// Begins `o-1` without a subscription, so its deliveries are those of an earlier release.
     async fn begin_by_name(&self, input: &Value) {
         let run = from(json!({ "gid": "o-1", "input": input, "wait": "none" }));
-        self.node.sagas().run("order", run, &Trace::default(), &Unlimited).await.unwrap();
+        self.node.sagas().start(Start::new("order", run), &Unlimited).await.unwrap();
     }
 
     /// Stores a saga that lacks an output after its first step.
@@ -151,7 +152,7 @@ async fn only_a_run_that_no_other_can_follow_sends_its_message_after_an_abort() 
     world.append("b", "Placed", json!({ "o": 2, "n": "refused" })).await;
     world.settled("orders", 2).await;
     let own = from(json!({ "gid": "own", "input": { "o": 3, "n": "three" } }));
-    world.node.sagas().run("order", own, &Trace::default(), &Unlimited).await.unwrap();
+    world.node.sagas().start(Start::new("order", own), &Unlimited).await.unwrap();
     assert_eq!(world.apologies(2).await, ["sorry-own", "sorry_if-own"]);
 
     world.restart(ORDERS).await;

@@ -5,7 +5,7 @@ mod quotes;
 use std::sync::Arc;
 
 use handfast_schema::Types;
-use handfast_wire::{Branch, BranchKind, Definition, Responses, SagaFinding, template::Name};
+use handfast_wire::{Branch, BranchKind, Responses, SagaDefinition, SagaFinding, template::Name};
 use serde_json::Value;
 
 use super::refusal;
@@ -30,7 +30,7 @@ const TEXT_FORMATS: [&str; 6] = ["date", "date-time", "email", "time", "uri", "u
 /// The errors that a valid definition has because of the `done` and `refused` rules in its
 /// resources' settings, which `rules_at` gives by the resource's name.
 pub fn errors_with_resources(
-    definition: &Definition,
+    definition: &SagaDefinition,
     rules_at: impl Fn(&str) -> Option<Responses>,
 ) -> Vec<SagaFinding> {
     let defaults = definition.defaults.as_ref().and_then(|it| it.responses.clone());
@@ -55,7 +55,7 @@ pub fn errors_with_resources(
 
 /// The errors of an otherwise valid definition, whose branches have their defaults. They include
 /// the forms that only may be guessed, because a type is not known before the run.
-pub(super) fn errors(definition: &Definition) -> Vec<SagaFinding> {
+pub(super) fn errors(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let schema = definition.input.as_ref().unwrap_or(&Value::Bool(true));
     let types = Types::of(schema);
     let optional_steps = optional_steps_without_fields(definition);
@@ -192,7 +192,7 @@ fn rule_without_status(branch: &Branch) -> Option<SagaFinding> {
 
 /// The steps that may be skipped or refused, and of which nothing shows that they have an output.
 /// The functions of a saga in code are left to their SDK, which knows what they return.
-fn optional_steps_without_fields(definition: &Definition) -> Vec<&Branch> {
+fn optional_steps_without_fields(definition: &SagaDefinition) -> Vec<&Branch> {
     let branches = &definition.branches;
     let uses = branches.iter().flat_map(|it| template::uses_in_definition(it).unwrap_or_default());
     let with_fields =

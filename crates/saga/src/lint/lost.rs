@@ -2,7 +2,9 @@
 //!
 //! Only the database knows keys and versions, so whatever looks like a protection counts as one.
 
-use handfast_wire::{Branch, BranchKind, Call, Definition, SagaFinding, Statement, template::Name};
+use handfast_wire::{
+    Branch, BranchKind, Call, SagaDefinition, SagaFinding, Statement, template::Name,
+};
 
 use super::{
     sql::{Token, Update, condition, tokens},
@@ -17,7 +19,7 @@ use crate::{
 /// Parts of the names of fields that change with each write.
 const VERSIONS: [&str; 6] = ["version", "etag", "revision", "_rev", "updated", "modified"];
 
-pub(super) fn warnings(definition: &Definition, order: &Order) -> Vec<SagaFinding> {
+pub(super) fn warnings(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {
     if !definition.locks.is_empty() {
         return Vec::new();
     }

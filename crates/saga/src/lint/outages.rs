@@ -1,6 +1,6 @@
 //! Warnings about what a run holds or loses while a step or a delivery keeps failing.
 
-use handfast_wire::{Branch, BranchKind, Defaults, Definition, SagaFinding};
+use handfast_wire::{Branch, BranchKind, Defaults, SagaDefinition, SagaFinding};
 
 use super::warning;
 use crate::{
@@ -14,7 +14,7 @@ const PAUSE_DEADLINE_MS_MIN: u64 = 24 * 3_600_000;
 
 /// The warnings for a definition of which a step pauses. `deadline_ms` is its deadline, if that is
 /// the same in all runs.
-pub(super) fn of_pauses(definition: &Definition, deadline_ms: Option<u64>) -> Vec<SagaFinding> {
+pub(super) fn of_pauses(definition: &SagaDefinition, deadline_ms: Option<u64>) -> Vec<SagaFinding> {
     let mut warnings = Vec::new();
     // A deadline says how long the others may wait.
     if !definition.locks.is_empty() && definition.deadline_ms.is_none() {
@@ -50,7 +50,7 @@ pub(super) fn unapplied_pauses(
 
 /// Warns of locks or a slot that a failing delivery keeps, unless the definition has chosen that.
 pub(super) fn locks_held_for_deliveries(
-    definition: &Definition,
+    definition: &SagaDefinition,
     defaults: Option<&Defaults>,
 ) -> Option<SagaFinding> {
     let has_slot = definition.queue.as_ref().is_some_and(|queue| queue.concurrency.is_some());

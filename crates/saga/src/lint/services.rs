@@ -1,6 +1,6 @@
 //! Warnings about the rules and time limits of calls to services.
 
-use handfast_wire::{Branch, Defaults, Definition, SagaFinding};
+use handfast_wire::{Branch, Defaults, SagaDefinition, SagaFinding};
 
 use super::warning;
 use crate::{
@@ -36,7 +36,7 @@ pub(super) fn unapplied_rule(branch: &Branch, defaults: Option<&Defaults>) -> Op
 /// Warns of calls that their resources cut off earlier than the definition says. `limit_ms` gives
 /// the `call_timeout_ms` of a resource.
 pub fn call_limits(
-    definition: &Definition,
+    definition: &SagaDefinition,
     limit_ms: impl Fn(&str) -> Option<u64>,
 ) -> Vec<SagaFinding> {
     let branches = crate::expanded(definition).map(|it| it.branches).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Warnings about waits, skipped branches and the point of no return.
 
-use handfast_wire::{Branch, BranchKind, Definition, OnTimeout, SagaFinding};
+use handfast_wire::{Branch, BranchKind, OnTimeout, SagaDefinition, SagaFinding};
 
 use super::warning;
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
     span, template,
 };
 
-pub(super) fn warnings(definition: &Definition, order: &Order) -> Vec<SagaFinding> {
+pub(super) fn warnings(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {
     let branches = &definition.branches;
     let mut warnings = Vec::new();
     warnings.extend(beyond_deadline(definition, order));
@@ -52,7 +52,7 @@ pub(super) fn waited_ms(branches: &[Branch], order: &Order) -> Vec<u64> {
     waited
 }
 
-fn beyond_deadline(definition: &Definition, order: &Order) -> Option<SagaFinding> {
+fn beyond_deadline(definition: &SagaDefinition, order: &Order) -> Option<SagaFinding> {
     let deadline_ms = definition.deadline_ms?;
     let waited = waited_ms(&definition.branches, order);
     let first = order.sequence().into_iter().find(|at| waited[*at] >= deadline_ms.max(1))?;
@@ -90,7 +90,7 @@ fn holds(branches: &[Branch], order: &Order, index: usize) -> Option<SagaFinding
     Some(warning(code, Some(branch), message, better))
 }
 
-fn holds_locks(definition: &Definition, branch: &Branch) -> Option<SagaFinding> {
+fn holds_locks(definition: &SagaDefinition, branch: &Branch) -> Option<SagaFinding> {
     (waits(branch) && !definition.locks.is_empty()).then(|| {
         let message =
             "a run holds its `locks` while this waits, and others that need them wait too";
@@ -99,7 +99,7 @@ fn holds_locks(definition: &Definition, branch: &Branch) -> Option<SagaFinding> 
     })
 }
 
-fn endless(definition: &Definition, order: &Order, index: usize) -> Option<SagaFinding> {
+fn endless(definition: &SagaDefinition, order: &Order, index: usize) -> Option<SagaFinding> {
     let branch = &definition.branches[index];
     let signal = branch.signal_names().first()?;
     let is_final = behind(&definition.branches, order, index).is_some();

@@ -68,8 +68,8 @@ type HeadersByDestination<'a> = Vec<(Destination, &'a mut Headers)>;
 /// Gives a definition that was read from a node its hidden values back. `stored` is the definition
 /// that the caller may read.
 pub(super) fn restore_in_saga(
-    sent: &mut wire::Definition,
-    stored: Result<wire::StoredDefinition, Problem>,
+    sent: &mut wire::SagaDefinition,
+    stored: Result<wire::Saga, Problem>,
 ) -> Result<(), Problem> {
     let mut stored = if_found(stored)?.map(|saga| saga.definition).unwrap_or_default();
     let shown = stored.clone().without_credentials();
@@ -93,11 +93,11 @@ pub(super) fn restore_in_flow(
 /// nothing tells from which version the definition was read. Its call may have been edited since,
 /// or its branch renamed.
 pub(super) fn refuse_ambiguous_values(
-    sent: &mut wire::Definition,
-    restored: &mut wire::Definition,
-    other: Result<wire::StoredDefinition, Problem>,
+    sent: &mut wire::SagaDefinition,
+    restored: &mut wire::SagaDefinition,
+    other: Result<wire::Saga, Problem>,
 ) -> Result<(), Problem> {
-    let Some(wire::StoredDefinition { mut definition, .. }) = if_found(other)? else {
+    let Some(wire::Saga { mut definition, .. }) = if_found(other)? else {
         return Ok(());
     };
     let (version, others) = (definition.version, headers_of_saga(&mut definition));
@@ -185,7 +185,7 @@ fn not_restored(
     Problem::new(code, detail).cure(SEND_THE_VALUE)
 }
 
-fn headers_of_saga(definition: &mut wire::Definition) -> HeadersByDestination<'_> {
+fn headers_of_saga(definition: &mut wire::SagaDefinition) -> HeadersByDestination<'_> {
     let mut all = Vec::new();
     for branch in &mut definition.branches {
         let wire::Branch { name, resource, poll, message, .. } = branch;
@@ -230,13 +230,13 @@ fn headers_of_message(
     (Destination { call, to, ..place }, &mut message.headers)
 }
 
-impl HasHeaders for wire::Definition {
+impl HasHeaders for wire::SagaDefinition {
     fn headers(&mut self) -> Vec<&mut Headers> {
         headers_of_saga(self).into_iter().map(|(_, headers)| headers).collect()
     }
 }
 
-impl HasHeaders for wire::StoredDefinition {
+impl HasHeaders for wire::Saga {
     fn headers(&mut self) -> Vec<&mut Headers> {
         self.definition.headers()
     }
@@ -322,11 +322,11 @@ fn a_hidden_value_is_restored_only_for_its_destination() {
     let restores = |branch: &Json, pointer: &str, value: Json| {
         let saga = |branch: &Json| {
             let saga = json!({ "name": "s", "version": 1, "branches": [branch] });
-            serde_json::from_value::<wire::Definition>(saga).unwrap()
+            serde_json::from_value::<wire::SagaDefinition>(saga).unwrap()
         };
         let mut changed = branch.clone();
         *changed.pointer_mut(pointer).unwrap() = value;
-        let stored = wire::StoredDefinition::new(saga(branch), vec![], 0);
+        let stored = wire::Saga::new(saga(branch), vec![], 0);
         let mut sent = saga(&changed).without_credentials();
         restore_in_saga(&mut sent, Ok(stored)).map(|()| assert_eq!(sent, saga(&changed))).is_ok()
     };

@@ -47,7 +47,7 @@ async fn take_cut(
     request: Request,
 ) -> Result<(StatusCode, Json<wire::Cut>), Problem> {
     let wanted: wire::TakeCut = body::json(request).await?;
-    Ok((StatusCode::CREATED, Json(api.transactions().api_within(&scope).take_cut(wanted).await?)))
+    Ok((StatusCode::CREATED, Json(api.transactions().within(&scope).take_cut(wanted).await?)))
 }
 
 /// Releases a cut. Connections that have joined it keep their snapshot.
@@ -62,6 +62,6 @@ async fn release_cut(
     PathParam(id): PathParam,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    api.transactions().api_within(&scope).release_cut(&id).await?;
+    api.transactions().within(&scope).release_cut(&id).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -58,7 +58,7 @@ async fn resources(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
 ) -> Json<Vec<wire::Resource>> {
-    Json(api.transactions().api_within(&scope).resources().await)
+    Json(api.transactions().within(&scope).resources().await)
 }
 
 /// Passes `POST /v1/resources/{name}:verb` to the handler of the verb.
@@ -108,7 +108,7 @@ async fn reconcile(
     responses((status = 200, description = "What was found.", body = Findings))
 ))]
 async fn check(api: &Api, scope: &Scope, name: &str) -> Result<Json<Findings>, Problem> {
-    let mut findings = api.transactions().api_within(scope).check_resource(name).await?;
+    let mut findings = api.transactions().within(scope).check_resource(name).await?;
     findings.extend(Box::pin(api.check_outbox(name)).await);
     Ok(Json(Findings { findings }))
 }

@@ -87,9 +87,9 @@ struct Which {
         ("Handfast-Keys" = Option<String>, Header, description = "`node` if the functions take \
             their keys from their calls. A stored version may then lack the `edition`."),
     ),
-    request_body = wire::Definition,
+    request_body = wire::SagaDefinition,
     responses(
-        (status = 200, description = "The saga is stored.", body = wire::StoredDefinition),
+        (status = 200, description = "The saga is stored.", body = wire::Saga),
         (status = 409, description = "This version exists with different content.",
             body = wire::Problem, content_type = "application/problem+json"),
         (status = 422, description = "The saga has errors, and is not stored.",
@@ -102,29 +102,29 @@ async fn apply(
     PathParam(name): PathParam,
     _: NoQuery,
     request: Request,
-) -> Result<Json<wire::StoredDefinition>, Problem> {
+) -> Result<Json<wire::Saga>, Problem> {
     let sagas = api.sagas().within(&scope).with_marked_route(marked_route(request.headers()));
     let sagas = sagas.with_key_source(key_source(request.headers()));
-    let mut definition: wire::Definition = body::json(request).await?;
+    let mut definition: wire::SagaDefinition = body::json(request).await?;
     if definition.has_hidden_values() {
         restore_hidden_values(&sagas, &name, &mut definition).await?;
     }
-    Ok(Json(sagas.store(&name, definition).await?.without_credentials()))
+    Ok(Json(sagas.apply(&name, definition).await?.without_credentials()))
 }
 
 /// A stored version keeps its own values, and a new one gets those on which all versions agree.
 async fn restore_hidden_values(
     sagas: &Definitions,
     name: &str,
-    definition: &mut wire::Definition,
+    definition: &mut wire::SagaDefinition,
 ) -> Result<(), Problem> {
-    if let Ok(same_version) = sagas.stored(name, Some(definition.version)).await {
+    if let Ok(same_version) = sagas.show(name, Some(definition.version)).await {
         return restore_in_saga(definition, Ok(same_version));
     }
     let mut sent = definition.clone();
-    restore_in_saga(definition, sagas.stored(name, None).await)?;
+    restore_in_saga(definition, sagas.show(name, None).await)?;
     for version in sagas.stored_versions(name) {
-        refuse_ambiguous_values(&mut sent, definition, sagas.stored(name, Some(version)).await)?;
+        refuse_ambiguous_values(&mut sent, definition, sagas.show(name, Some(version)).await)?;
     }
     Ok(())
 }
@@ -207,15 +207,15 @@ async fn list(
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/sagas/{name}", operation_id = "show_saga", tag = "sagas",
     params(("name" = String, Path, description = "The saga's name."), Which),
-    responses((status = 200, description = "The stored saga.", body = wire::StoredDefinition))
+    responses((status = 200, description = "The stored saga.", body = wire::Saga))
 ))]
 async fn show(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     QueryParams(Which { version }): QueryParams<Which>,
-) -> Result<Json<wire::StoredDefinition>, Problem> {
-    Ok(Json(api.sagas().within(&scope).stored(&name, version).await?.without_credentials()))
+) -> Result<Json<wire::Saga>, Problem> {
+    Ok(Json(api.sagas().within(&scope).show(&name, version).await?.without_credentials()))
 }
 
 /// Counts the runs of a saga: the open ones at each branch, and where the last ones failed.
@@ -224,7 +224,7 @@ async fn show(
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/sagas/{name}/runs", operation_id = "count_saga_runs", tag = "sagas",
     params(("name" = String, Path, description = "The saga's name.")),
-    responses((status = 200, description = "The counts of each version.", body = wire::RunCounts))
+    responses((status = 200, description = "The counts of each version.", body = wire::SagaRuns))
 ))]
 async fn runs(
     State(api): State<Api>,
@@ -233,12 +233,12 @@ async fn runs(
     Extension(auth): Extension<Arc<Auth>>,
     PathParam(name): PathParam,
     _: NoQuery,
-) -> Result<Json<wire::RunCounts>, Problem> {
+) -> Result<Json<wire::SagaRuns>, Problem> {
     let sagas = api.sagas().within(&scope);
-    let mut runs = sagas.count_runs(&name).await?;
+    let mut runs = sagas.runs(&name).await?;
     // The door cannot hide these, because only the definition has the resources of the branches.
     for counted in runs.versions.iter_mut().filter(|it| role == Read && !it.failures.is_empty()) {
-        let saga = sagas.stored(&name, Some(counted.version)).await?;
+        let saga = sagas.show(&name, Some(counted.version)).await?;
         let branches =
             saga.definition.branches.iter().filter(|it| auth.has_private_errors(&it.resource));
         let private = Vec::from_iter(branches.map(|it| &*it.name));
@@ -276,9 +276,9 @@ async fn route_by_verb(
         ("Handfast-Keys" = Option<String>, Header, description = "`node` if the functions take \
             their keys from their calls. A stored version may then lack the `edition`."),
     ),
-    request_body = wire::Definition,
+    request_body = wire::SagaDefinition,
     responses(
-        (status = 200, description = "It is the same.", body = wire::StoredDefinition),
+        (status = 200, description = "It is the same.", body = wire::Saga),
         (status = 409, description = "It differs; `detail` says where.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -290,10 +290,10 @@ async fn compare(
     request: Request,
 ) -> Result<Response, Problem> {
     let sagas = sagas.with_key_source(key_source(request.headers()));
-    let mut definition: wire::Definition = body::json(request).await?;
+    let mut definition: wire::SagaDefinition = body::json(request).await?;
     if role >= Role::Operate && definition.has_hidden_values() {
         // A value that stays hidden is a difference, which the comparison reports.
-        let stored = sagas.stored(name, Some(definition.version)).await?;
+        let stored = sagas.show(name, Some(definition.version)).await?;
         let _ = restore_in_saga(&mut definition, Ok(stored));
     }
     let stored = match role < Role::Operate {
@@ -315,11 +315,11 @@ async fn compare(
             the transaction whose step sends this request. A bulk restart leaves the run to that \
             parent. If it is absent, `Handfast-Transaction` counts, which every call has."),
     ),
-    request_body = Option<wire::RunRequest>,
+    request_body = Option<wire::RunSaga>,
     responses(
-        (status = 200, description = "Committed.", body = wire::TransactionView),
+        (status = 200, description = "Committed.", body = wire::Transaction),
         (status = 202, description = "Not known yet: ask at `Location`.",
-            body = wire::TransactionView),
+            body = wire::Transaction),
         (status = 409, description = "Aborted: finished steps are compensated.",
             body = wire::Problem, content_type = "application/problem+json"),
         (status = 422, description = "The input is invalid. Nothing was run.",
@@ -337,7 +337,7 @@ async fn run(
     let marked_route = marked_route(request.headers());
     let parent = parent(request.headers());
     let body = body::declared_json_or_empty(request).await?;
-    let mut wanted = wire::RunRequest::default();
+    let mut wanted = wire::RunSaga::default();
     if !body.is_empty() {
         wanted = body::parse(&body)?;
         wanted.written = body::written(&body)?;

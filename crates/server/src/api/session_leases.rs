@@ -51,7 +51,7 @@ pub(crate) async fn take_lease(
     request: Request,
 ) -> Result<(StatusCode, Json<wire::SessionLease>), Problem> {
     let wanted = body::json(request).await?;
-    Ok((StatusCode::CREATED, Json(api.transactions().api_within(&scope).take_lease(wanted).await?)))
+    Ok((StatusCode::CREATED, Json(api.transactions().within(&scope).take_lease(wanted).await?)))
 }
 
 /// Reports the leased transactions that databases have decided.
@@ -66,6 +66,6 @@ async fn report_decided(
     _: NoQuery,
     request: Request,
 ) -> Result<StatusCode, Problem> {
-    api.transactions().api_within(&scope).report_decided(body::json(request).await?).await?;
+    api.transactions().within(&scope).report_decided(body::json(request).await?).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -23,6 +23,7 @@ use crate::{
         Api, Part,
         credentials::{refuse_hidden_in, refuse_hidden_values},
     },
+    http::outcome::{confirmed, outcome_response},
     http::{
         Problem,
         auth::{
@@ -36,7 +37,6 @@ use crate::{
         path_param::PathParam,
         query_params::{How, NoQuery, QueryParams},
     },
-    transactions::{confirmed, outcome_response},
 };
 
 /// What one transaction can be told, and the roles that this needs.
@@ -130,11 +130,11 @@ pub(crate) struct Document;
     post, path = "/v1/transactions", tag = "transactions",
     params(("Handfast-Lease" = Option<String>, Header, nullable = false, description = "`accept`: \
         if session leases are on for the token, refuse an `open` transaction with `take_lease`.")),
-    request_body = wire::TransactionRequest,
+    request_body = wire::BeginTransaction,
     responses(
-        (status = 200, description = "Committed.", body = wire::TransactionView),
+        (status = 200, description = "Committed.", body = wire::Transaction),
         (status = 202, description = "Not known yet, or held: ask at `Location`.",
-            body = wire::TransactionView,
+            body = wire::Transaction,
             headers(("Location" = String, description = "Where to ask."))),
         (status = 409, description = "Aborted: its work is rolled back or compensated.",
             body = wire::Problem, content_type = "application/problem+json"),
@@ -152,24 +152,21 @@ async fn begin(
     let trace = Trace::of(request.headers());
     let accepts_lease = request.headers().get("handfast-lease").is_some_and(|it| it == "accept");
     let body = body::declared_json(request).await?;
-    let mut wanted: wire::TransactionRequest = body::parse(&body)?;
+    let mut wanted: wire::BeginTransaction = body::parse(&body)?;
     wanted.written = body::written(&body)?;
     if accepts_lease && wanted.open {
-        api.transactions().api_within(&scope).check_leases_off()?;
+        api.transactions().within(&scope).check_leases_off()?;
     }
     wanted.branches.iter().try_for_each(refuse_hidden_values)?;
     refuse_hidden_in(&[wanted.ask.as_ref().map(|ask| &ask.call)], None)?;
     let gid = wanted.gid.clone();
-    let transactions = api.transactions().api_within(&scope);
+    let transactions = api.transactions().within(&scope);
     Ok(begun(transactions.begin(wanted, &trace, &place).await, gid))
 }
 
 /// The response to a request that begins a transaction, and gave it the name `gid`. If it is no
 /// success, it names the transaction for the log.
-pub(super) fn begun(
-    began: Result<wire::TransactionView, Problem>,
-    gid: Option<String>,
-) -> Response {
+pub(super) fn begun(began: Result<wire::Transaction, Problem>, gid: Option<String>) -> Response {
     let (mut response, gid) = match began.and_then(confirmed) {
         Ok(known) if known.outcome != Outcome::Aborted => return outcome_response(known),
         Ok(aborted) => {
@@ -190,15 +187,15 @@ pub(super) fn begun(
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/transactions/{gid}", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid.")),
-    responses((status = 200, description = "The transaction.", body = wire::TransactionView))
+    responses((status = 200, description = "The transaction.", body = wire::Transaction))
 ))]
 async fn show(
     State(api): State<Part>,
     Extension(scope): Extension<Scope>,
     Extension(role): Extension<Role>,
     PathParam(gid): PathParam,
-) -> Result<Json<wire::TransactionView>, Problem> {
-    let transactions = api.transactions().api_within(&scope);
+) -> Result<Json<wire::Transaction>, Problem> {
+    let transactions = api.transactions().within(&scope);
     let mut view = transactions.show(&gid, role >= Operate).await?;
     transactions.add_details(&mut view).await?;
     Ok(Json(view))
@@ -220,7 +217,7 @@ async fn show(
     request_body = NewBranch,
     responses(
         (status = 200, description = "Done or accepted.", body = AddedBranch),
-        (status = 202, description = "Not known yet: ask again.", body = wire::TransactionView),
+        (status = 202, description = "Not known yet: ask again.", body = wire::Transaction),
         (status = 409, description = "The transaction is aborted, or not open.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -233,7 +230,7 @@ async fn add(
     _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
-    let own = api.transactions().api_within(&scope);
+    let own = api.transactions().within(&scope);
     let joined = joins::joined(own, &gid, request.headers()).await?;
     if joined.is_none() {
         scope.check_name("gid", &gid)?;
@@ -245,7 +242,7 @@ async fn add(
         }
         (NewBranch::Branch(branch), Some(joined)) => {
             let (is_added, own_part) = joined.add(*branch, body::written(&body)?).await?;
-            branch_added((is_added, own_part.into()))
+            branch_added((is_added, own_part))
         }
         (NewBranch::Session(branch), None) => {
             session_added(own.add_session(&gid, branch, &place).await?)
@@ -256,7 +253,7 @@ async fn add(
     })
 }
 
-fn branch_added((is_added, known): (bool, wire::TransactionView)) -> Response {
+fn branch_added((is_added, known): (bool, wire::Transaction)) -> Response {
     match is_added {
         true => Json(AddedBranch::Transaction(Box::new(known))).into_response(),
         false => outcome_response(known),
@@ -266,7 +263,7 @@ fn branch_added((is_added, known): (bool, wire::TransactionView)) -> Response {
 fn session_added(added: AddedSession) -> Response {
     match added {
         AddedSession::Ready(session) => Json(AddedBranch::Session(session)).into_response(),
-        AddedSession::NotTaken(known) => outcome_response((*known).into()),
+        AddedSession::NotTaken(known) => outcome_response(*known),
     }
 }
 
@@ -303,7 +300,7 @@ impl NewBranch {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(untagged)]
 enum AddedBranch {
-    Transaction(Box<wire::TransactionView>),
+    Transaction(Box<wire::Transaction>),
     Session(wire::Session),
 }
 
@@ -337,7 +334,7 @@ async fn tell(
     let (dry_run, anyway) = (how.is_dry(None)?, how.is_anyway(verb)?);
     let fresh_key = how.is_fresh(verb)?;
     let trace = Trace::of(request.headers());
-    let transactions = api.transactions().api_within(&scope).with_trace(&trace);
+    let transactions = api.transactions().within(&scope).with_trace(&trace);
     if let Some(joined) = joins::joined(transactions, gid, request.headers()).await? {
         return joins::tell(&joined, (verb, dry_run), &by, request).await;
     }
@@ -369,7 +366,7 @@ impl ToOne<'_> {
     async fn give(
         self,
         command: OperatorCommand,
-        then: fn(wire::TransactionView) -> Response,
+        then: fn(wire::Transaction) -> Response,
     ) -> Result<Response, Problem> {
         let Self { transactions, by, gid, dry_run, .. } = self;
         Ok(match dry_run {
@@ -385,8 +382,8 @@ impl ToOne<'_> {
     params(("gid" = String, Path, description = "The transaction's gid."), How),
     request_body = Option<wire::CommitTransaction>,
     responses(
-        (status = 200, description = "Committed.", body = wire::TransactionView),
-        (status = 202, description = "Not known yet: ask again.", body = wire::TransactionView),
+        (status = 200, description = "Committed.", body = wire::Transaction),
+        (status = 202, description = "Not known yet: ask again.", body = wire::Transaction),
         (status = 409, description = "The transaction is aborted, or not held.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -409,8 +406,8 @@ async fn commit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     params(("gid" = String, Path, description = "The transaction's gid."), How, joins::Headers),
     request_body = Option<wire::AbortTransaction>,
     responses(
-        (status = 200, description = "Aborted, as asked.", body = wire::TransactionView),
-        (status = 202, description = "Not known yet: ask again.", body = wire::TransactionView),
+        (status = 200, description = "Aborted, as asked.", body = wire::Transaction),
+        (status = 202, description = "Not known yet: ask again.", body = wire::Transaction),
         (status = 409, description = "The transaction is already committed.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -427,7 +424,7 @@ async fn abort(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     params(("gid" = String, Path, description = "The transaction's gid.")),
     request_body = wire::OpenLeased,
     responses(
-        (status = 202, description = "It is open.", body = wire::TransactionView),
+        (status = 202, description = "It is open.", body = wire::Transaction),
         (status = 409, description = "The transaction is aborted, or its lease has ended.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -437,13 +434,13 @@ async fn open(to: ToOne<'_>, request: Request) -> Result<Response, Problem> {
     Ok(begun(to.transactions.open_leased(to.gid, wanted, &trace).await, Some(to.gid.into())))
 }
 
-fn aborted(known: wire::TransactionView) -> Response {
+fn aborted(known: wire::Transaction) -> Response {
     match known.outcome {
         Outcome::Unknown => outcome_response(known),
         Outcome::Aborted | Outcome::Committed => as_known(known),
     }
 }
 
-fn as_known(transaction: wire::TransactionView) -> Response {
+fn as_known(transaction: wire::Transaction) -> Response {
     confirmed(transaction).map(Json).into_response()
 }

@@ -60,7 +60,7 @@ async fn list(
     Extension(scope): Extension<Scope>,
     _: NoQuery,
 ) -> Result<Json<WorkerList>, Problem> {
-    Ok(Json(api.transactions().api_within(&scope).workers().await?))
+    Ok(Json(api.transactions().within(&scope).workers().await?))
 }
 
 /// Takes a worker's results, renews its leases, and gives it calls.
@@ -84,7 +84,7 @@ async fn poll(
         return Err(Problem::new(&codes::NO_SUCH_ROUTE, "a resource of workers accepts `:poll`"));
     };
     let poll: WorkerPoll = body::json(request).await?;
-    Ok(Json(api.transactions().api_within(&scope).poll(resource, poll, &place).await?))
+    Ok(Json(api.transactions().within(&scope).poll(resource, poll, &place).await?))
 }
 
 /// Tells a worker which rows of its barrier belong to runs that have ended. Nothing changes.
@@ -103,5 +103,5 @@ async fn ended_steps(
     request: Request,
 ) -> Result<Json<EndedSteps>, Problem> {
     let query = body::json(request).await?;
-    Ok(Json(api.transactions().api_within(&scope).ended_steps(&resource, query).await?))
+    Ok(Json(api.transactions().within(&scope).ended_steps(&resource, query).await?))
 }

@@ -3,14 +3,13 @@
 use std::{net::SocketAddr, time::Duration};
 
 use axum::http::{HeaderMap, HeaderName, Method};
-use handfast_node::config::ClusterConfig;
+use handfast_node::{config::ClusterConfig, config::Config};
 use handfast_participants::{
     http::{CallSettings, Caller},
     tls,
 };
 use handfast_server::{
     cluster::{ClusterError, serve_on, store_settings},
-    config::Config,
     http::listen::Listener,
 };
 use serde_json::Value as Json;

@@ -1,6 +1,6 @@
 //! The settings of a node with a store.
 
-use handfast_server::config::{Config, ConfigError, StoreConfig};
+use handfast_node::config::{Config, ConfigError, StoreConfig};
 
 const STORE: (&str, &str) = ("store.url", "postgres://hf:hush@127.0.0.1:1/hf");
 

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use handfast_server::events::Events;
+use handfast_node::events::Events;
 use serde_json::json;
 
 use super::one;

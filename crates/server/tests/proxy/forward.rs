@@ -5,10 +5,8 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::SeqCst},
 };
 
-use handfast_server::{
-    config::TlsFiles,
-    proxy::{Host, Proxy, ProxyConfig, Settings},
-};
+use handfast_node::config::TlsFiles;
+use handfast_server::proxy::{Host, Proxy, ProxyConfig, Settings};
 use tokio::net::TcpStream;
 
 use super::{

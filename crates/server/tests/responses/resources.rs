@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use handfast_server::config::Config;
+use handfast_node::config::Config;
 use serde_json::{Value as Json, json};
 
 use super::{answering, expressions::apply, mail, run, step, until};

@@ -1,7 +1,7 @@
 //! Every route, with the token of another team. A new route is tried without a change here, or
 //! fails until it has a body below.
 
-use handfast_server::{features, http::door::Listed};
+use handfast_server::{api, http::door::Listed};
 use serde_json::{Value as Json, json};
 
 use super::{BEGIN, Teams, step};
@@ -132,8 +132,8 @@ async fn no_route_shows_or_changes_what_another_team_has() {
         before.push(teams.get("root", path).await);
         assert!(before.last().unwrap().to_string().contains(THEIRS), "{path}");
     }
-    let (for_scopes, mut wrong) = (features::listed_for_scopes(), Vec::new());
-    for listed in features::listed().into_iter().filter(|listed| listed.role.is_some()) {
+    let (for_scopes, mut wrong) = (api::listed_for_scopes(), Vec::new());
+    for listed in api::listed().into_iter().filter(|listed| listed.role.is_some()) {
         let Listed { method, path, .. } = &listed;
         let line = format!("{method} {path}");
         let query = if path == "/v1/search" { "?q=ba" } else { "" };
@@ -173,9 +173,9 @@ async fn a_report_of_decisions_needs_their_resources() {
 
 #[test]
 fn what_concerns_the_whole_node_is_not_for_scopes() {
-    let for_scopes = features::listed_for_scopes();
+    let for_scopes = api::listed_for_scopes();
     for path in ["/metrics", "/v1/backup", "/v1/loss", "/v1/messages", "/v1/inquiries/{branch}"] {
-        assert!(features::listed().iter().any(|listed| listed.path == path), "{path}");
+        assert!(api::listed().iter().any(|listed| listed.path == path), "{path}");
         assert!(for_scopes.iter().all(|listed| listed.path != path), "{path}");
     }
 }

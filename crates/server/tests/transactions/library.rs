@@ -9,14 +9,18 @@ use handfast_core::{
     work::Work,
 };
 use handfast_log::{Sqlite, SqliteOptions};
-use handfast_node::{Config, Node, context::Unlimited};
-use handfast_participants::{Asked, Branch, Finding, InDoubt, Participant, Pending, Prepared};
-use handfast_server::{
+use handfast_node::{
+    Config, Node, StartError,
+    context::Unlimited,
+    coordinator::{
+        Coordinator, NodeSettings,
+        checks::{Rules, Trace},
+    },
     events::Events,
     locks::Locks,
-    node::{self, NodeSettings},
-    transactions::checks::{Rules, Trace},
+    sagas::Start,
 };
+use handfast_participants::{Asked, Branch, Finding, InDoubt, Participant, Pending, Prepared};
 use handfast_storage::Memory;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -76,7 +80,7 @@ impl Participant for Recorder {
     }
 }
 
-async fn open_with(name: &str, recorder: &Arc<Recorder>) -> Result<Node, node::StartError> {
+async fn open_with(name: &str, recorder: &Arc<Recorder>) -> Result<Node, StartError> {
     let participants = vec![(name.into(), Arc::clone(recorder) as _)];
     Node::open_with(&config(&[]), Arc::new(Memory::new().open()), participants).await
 }
@@ -105,7 +109,7 @@ async fn refused_values_do_not_hide_a_transaction_that_the_first_release_has_beg
     node.sagas().apply("s", serde_json::from_value(saga).unwrap()).await.unwrap();
     let rules = Rules::new(&config(&[]), node.coordinator().cluster());
     for (gid, is_strict) in [("old", false), ("new", true)] {
-        let mut begin = rules.begin(request(gid, "2"), &trace, 0).unwrap();
+        let mut begin = rules.check_request(request(gid, "2"), &trace, 0).unwrap();
         begin.terms.as_mut().unwrap().strict_values = is_strict;
         assert_eq!(node.coordinator().begin(begin).await.unwrap().outcome, Outcome::Committed);
     }
@@ -115,7 +119,7 @@ async fn refused_values_do_not_hide_a_transaction_that_the_first_release_has_beg
         let run = wire::RunSaga { gid: gid_of_run, input, ..wire::RunSaga::default() };
         for refused in [
             node.transactions().begin(wanted, &trace, &Unlimited).await,
-            node.sagas().run("s", run, &trace, &Unlimited).await,
+            node.sagas().start(Start::new("s", run), &Unlimited).await,
         ] {
             let refusal = refused.unwrap_err();
             assert!(refusal.line().contains("compares two texts"), "{refusal:?}");
@@ -134,7 +138,7 @@ async fn a_participant_needs_a_valid_name_of_its_own() {
 }
 
 /// Opens the parts one by one, as programs did before there was a storage.
-fn start_from_parts(dir: &Path, config: &Config) -> (node::Node, Locks, Events) {
+fn start_from_parts(dir: &Path, config: &Config) -> (Coordinator, Locks, Events) {
     let log = Sqlite::open(dir, SqliteOptions::default()).unwrap();
     let locks = Locks::start(dir, log.cluster(), AMPLE, log_failed).unwrap();
     let (events, config) = (Events::start(dir, log_failed).unwrap(), config.clone());
@@ -149,7 +153,7 @@ fn start_from_parts(dir: &Path, config: &Config) -> (node::Node, Locks, Events) 
         retention: AMPLE,
         on_broken: Box::new(log_failed),
     };
-    (node::Node::start(settings).unwrap(), locks, events)
+    (Coordinator::start(settings).unwrap(), locks, events)
 }
 
 #[tokio::test]
@@ -160,7 +164,7 @@ async fn a_coordinator_on_its_callers_log_gives_up_its_claims_when_it_stops() {
         let (node, locks, events) = start_from_parts(&dir.path().join("data"), &config);
         assert_eq!(node.doubt().await, None, "no other session has the shard");
         let rules = Rules::new(&config, node.cluster());
-        let begin = rules.begin(deposit(gid, "bank"), &Trace::default(), 0).unwrap();
+        let begin = rules.check_request(deposit(gid, "bank"), &Trace::default(), 0).unwrap();
         assert_eq!(node.begin(begin).await.unwrap().outcome, Outcome::Committed);
         assert_eq!(node.transaction("t1").await.unwrap().outcome, Outcome::Committed);
         node.stop(AMPLE).await;

@@ -5,7 +5,7 @@
 
 use serde::Deserialize;
 
-use super::{Defaults, Definition, StepOptions};
+use super::{Defaults, SagaDefinition, StepOptions};
 use crate::{
     Labels, TransactionIsolation, branch::fields::BranchWithOptions, labels::read_labels, not_null,
 };
@@ -42,7 +42,7 @@ pub(super) struct ReadDefinition {
     branches: Vec<BranchWithOptions>,
 }
 
-impl From<ReadDefinition> for Definition {
+impl From<ReadDefinition> for SagaDefinition {
     fn from(read: ReadDefinition) -> Self {
         let mut defaults = read.defaults;
         let mut branches = Vec::with_capacity(read.branches.len());

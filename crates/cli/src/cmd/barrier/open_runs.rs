@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use handfast_client::{Error, Handfast, wire::TransactionFilter};
+use handfast_client::{Error, Handfast, wire::ListFilter};
 use handfast_core::id::{Cluster, check_name};
 
 use crate::{
@@ -60,12 +60,11 @@ async fn add_listed(
     state: &str,
     gids: &mut BTreeSet<String>,
 ) -> Result<(), Failure> {
-    let mut filter = TransactionFilter::default();
-    filter.state = Some(state.into());
-    filter.limit = Some(PAGE_LINES_MAX);
+    let mut filter =
+        ListFilter { state: Some(state.into()), limit: Some(PAGE_LINES_MAX), ..Default::default() };
     let mut recheck = None;
     loop {
-        let page = hf.find(&filter).await.map_err(not_asked)?;
+        let page = hf.list(&filter).await.map_err(not_asked)?;
         if let Some(why) = page.unchecked.first() {
             return Err(incomplete(why));
         }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use handfast_server::config::{Checked, Remark, Source};
+use handfast_node::config::{Checked, Remark, Source};
 
 use crate::{
     args::Serve,

@@ -39,7 +39,7 @@ listen = {}
 ",
         setting("cluster", plan.cluster.as_deref(), "production"),
         quoted(&plan.listen),
-        handfast_server::config::table::find("retention_ms").map_or("", |it| it.default),
+        handfast_node::config::table::find("retention_ms").map_or("", |it| it.default),
     );
     text += &match &plan.data_dir {
         Some(directory) => format!(

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use handfast_client::wire::{
-    Branch, Call, Definition, FindingLevel, SagaFinding, SagaLine, StoredDefinition,
+    Branch, Call, FindingLevel, Saga, SagaDefinition, SagaFinding, SagaLine,
 };
 use handfast_saga::{
     Order,
@@ -30,14 +30,15 @@ pub fn lines(sagas: &[SagaLine], now_ms: u64) -> String {
     table(&head, &sagas.iter().map(row).collect::<Vec<_>>())
 }
 
-pub fn applied(saga: &StoredDefinition) -> String {
-    let Definition { name, version, .. } = &saga.definition;
+pub fn applied(saga: &Saga) -> String {
+    let SagaDefinition { name, version, .. } = &saga.definition;
     format!("{name} {version} is stored\n{}", findings(&saga.findings))
 }
 
-pub fn saga(saga: &StoredDefinition) -> String {
-    let Definition { name, version, description, timeout_ms, deadline_ms, locks, branches, .. } =
-        &saga.definition;
+pub fn saga(saga: &Saga) -> String {
+    let SagaDefinition {
+        name, version, description, timeout_ms, deadline_ms, locks, branches, ..
+    } = &saga.definition;
     let mut text = format!("{name} {version}  {}\n\n", clean(description));
     let _ = writeln!(text, "  Applied {}", utc(saga.applied_at_ms));
     for (what, ms) in [("Votes within", timeout_ms), ("Decided within", deadline_ms)] {
@@ -45,7 +46,7 @@ pub fn saga(saga: &StoredDefinition) -> String {
             let _ = writeln!(text, "  {what} {ms} ms");
         }
     }
-    let Definition { timeout, deadline, .. } = &saga.definition;
+    let SagaDefinition { timeout, deadline, .. } = &saga.definition;
     for (what, written) in [("Votes within", timeout), ("Decided within", deadline)] {
         let _ =
             written.iter().try_for_each(|written| writeln!(text, "  {what} {}", clean(written)));

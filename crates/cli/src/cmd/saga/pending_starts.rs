@@ -36,7 +36,7 @@ pub struct Removal {
 impl PendingStarts {
     /// Asks the node. The count only adds a warning to a command, so its failure fails nothing.
     pub async fn count(hf: &Handfast, saga: &str, version: Option<u32>) -> Self {
-        match hf.sagas().count_runs(saga).await {
+        match hf.sagas().runs(saga).await {
             Ok(mut counts) => {
                 let is_wanted = |other: u32| version.is_none_or(|wanted| wanted == other);
                 counts.pending_starts.retain(|it| is_wanted(it.version));

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use handfast_client::wire::{
-    BranchRuns, FailingStep, RunCounts, RunFailure, RunsWindow, VersionRuns,
+    BranchRuns, FailingStep, RunFailure, RunsWindow, SagaRuns, VersionRuns,
 };
 
 use super::pending_starts;
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Shows the last version, and each other one that has runs or pending starts.
-pub fn text(runs: &RunCounts) -> String {
+pub fn text(runs: &SagaRuns) -> String {
     let mut text = String::new();
     for what in &runs.unchecked {
         let _ = writeln!(text, "Not counted: {}\n", crate::output::clean(what));

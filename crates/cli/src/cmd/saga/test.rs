@@ -4,7 +4,7 @@ mod page;
 
 use std::path::Path;
 
-use handfast_client::wire::Definition;
+use handfast_client::wire::SagaDefinition;
 use handfast_node::{
     Config,
     saga_test::{
@@ -34,7 +34,7 @@ struct CaseResult {
 }
 
 pub fn run(args: TestSaga, output: &Output) -> Result<Exit, Failure> {
-    let definition: Definition = file::parsed(&args.file)?;
+    let definition: SagaDefinition = file::parsed(&args.file)?;
     let scenario = detailed_scenario(&args, &definition)?;
     let mut test = SagaTest::new(definition, now_ms()).map_err(|errors| cannot_run(&errors))?;
     if let Some(file) = &args.config {
@@ -95,7 +95,7 @@ fn run_cases(test: &SagaTest, file: &Path) -> Result<Vec<CaseResult>, Failure> {
 
 fn detailed_scenario(
     args: &TestSaga,
-    definition: &Definition,
+    definition: &SagaDefinition,
 ) -> Result<DetailedScenario, Failure> {
     let mut detailed = DetailedScenario::from(scenario(args, definition)?);
     for given in &args.respond {
@@ -105,7 +105,7 @@ fn detailed_scenario(
     Ok(detailed)
 }
 
-fn scenario(args: &TestSaga, definition: &Definition) -> Result<Scenario, Failure> {
+fn scenario(args: &TestSaga, definition: &SagaDefinition) -> Result<Scenario, Failure> {
     let mut scenario = Scenario::default();
     if let Some(given) = &args.input {
         let (mut input, yaml) = file::given_object("--input", given)?;

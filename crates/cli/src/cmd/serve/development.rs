@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use handfast_server::config::Loaded;
+use handfast_node::config::Loaded;
 
 use crate::exit::{Exit, Failure};
 

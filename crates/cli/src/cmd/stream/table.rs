@@ -3,8 +3,8 @@
 use std::{error::Error, path::Path};
 
 use handfast_core::id::Cluster;
+use handfast_node::config::Config;
 use handfast_participants::{Settings, Start, table};
-use handfast_server::config::Config;
 use rusqlite::{Connection, OpenFlags, types::ValueRef};
 use serde_json::Value;
 use tokio::{

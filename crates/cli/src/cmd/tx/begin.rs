@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use handfast_client::{
     Handfast, Outcome,
-    wire::{self, BeginTransaction, TransactionIsolation, TransactionRequest},
+    wire::{self, BeginTransaction, TransactionIsolation},
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -21,8 +21,8 @@ pub fn request(
     file: &Path,
     gid: Option<String>,
     isolation: Option<Level>,
-) -> Result<TransactionRequest, Failure> {
-    let mut request: TransactionRequest = file::parsed(file)?;
+) -> Result<BeginTransaction, Failure> {
+    let mut request: BeginTransaction = file::parsed(file)?;
     request.gid = gid.or(request.gid);
     request.isolation = isolation.map(Into::into).or(request.isolation);
     Ok(request)
@@ -49,7 +49,7 @@ pub async fn run(
     if is_snapshot(&begin)
         && let Some(answered) = outcome.transaction()
     {
-        output.data(&answered.clone().into(), show::snapshot);
+        output.data(answered, show::snapshot);
         return Ok(if outcome.is_committed() { Exit::Ok } else { Exit::No });
     }
     let is_held = matches!(&outcome, Outcome::Unknown(unknown) if unknown.is_held());

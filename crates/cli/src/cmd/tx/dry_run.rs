@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use handfast_client::{
     Command, Handfast,
-    wire::{Branch, BranchKind, Call, CallView, DryRun, TransactionView},
+    wire::{Branch, BranchKind, Call, CallView, DryRun, Transaction},
 };
 
 use super::show::call_lines;
@@ -21,7 +21,7 @@ pub async fn show(
 ) -> Result<Exit, Failure> {
     let dry = hf.dry_run(gid, command).await?;
     if let Command::Edit(edit) = command {
-        output.talk(&edited(&edit.branch, &hf.view(gid).await?));
+        output.talk(&edited(&edit.branch, &hf.get(gid).await?));
     }
     Ok(tell(&dry, output))
 }
@@ -33,7 +33,7 @@ pub fn tell(dry: &DryRun, output: &Output) -> Exit {
 }
 
 /// The present calls of an edited branch, and the new ones.
-fn edited(branch: &Branch, t: &TransactionView) -> String {
+fn edited(branch: &Branch, t: &Transaction) -> String {
     let lines = |calls: &[CallView]| {
         call_lines(calls).map(|call| format!("\n  {}", clean(&call))).collect::<String>()
     };

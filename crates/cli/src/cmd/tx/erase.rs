@@ -2,7 +2,7 @@
 
 use handfast_client::{
     Handfast,
-    wire::{BulkDone, Erase},
+    wire::{BulkDone, Erase, ListFilter},
 };
 
 use super::many::{PATIENCE, TOLD, add_page, conclude, reasons};
@@ -20,16 +20,13 @@ pub async fn run(
     output: &Output,
 ) -> Result<Exit, Failure> {
     let hf = hf.with_timeout(PATIENCE);
-    let mut wanted = Erase::default();
-    wanted.reason = reason;
+    let mut wanted = Erase { reason, ..Default::default() };
     if let Some(gid) = &gid {
         // The node makes the dry run.
         let asked = Confirm { dry_run: false, yes: yes || dry_run };
         confirm::proceeds(asked, async { Ok(((), format!("erase {gid}"))) }, output).await?;
     } else {
-        let (mut filter, selection) = filter.into_parts();
-        filter.limit = Some(TOLD);
-        wanted.filter = Some(selection.with(filter));
+        wanted.filter = Some(ListFilter { limit: Some(TOLD), ..filter.into_list_filter() });
     }
     wanted.gid = gid;
     if wanted.filter.is_some() && !yes && !dry_run {

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use handfast_client::{
     Handfast,
-    wire::{self, CurrentStep, ListedTransaction, StuckAt, TransactionList},
+    wire::{self, CurrentStep, StuckAt, TransactionLine, TransactionPage},
 };
 
 use super::show::{self, details};
@@ -64,10 +64,9 @@ async fn pages(
     hf: &Handfast,
     filter: Filter,
     wanted: Option<u32>,
-) -> Result<TransactionList, Failure> {
-    let (filter, selection) = filter.into_parts();
-    let mut filter = selection.with(filter);
-    let mut all = TransactionList::default();
+) -> Result<TransactionPage, Failure> {
+    let mut filter = filter.into_list_filter();
+    let mut all = TransactionPage::default();
     let mut listed = HashSet::new();
     let mut recheck = None;
     loop {
@@ -77,7 +76,7 @@ async fn pages(
             return Ok(all);
         }
         filter.limit = Some(missing.min(PAGE));
-        let page = hf.find(&filter).await?;
+        let page = hf.list(&filter).await?;
         let lines = page.transactions.into_iter();
         all.transactions.extend(lines.filter(|line| listed.insert(line.gid.clone())));
         recheck = recheck.or(page.recheck);
@@ -92,7 +91,7 @@ async fn pages(
     }
 }
 
-fn lines(transactions: &[ListedTransaction]) -> String {
+fn lines(transactions: &[TransactionLine]) -> String {
     let now = now_ms();
     let mut rows: Vec<_> = transactions.iter().map(|line| row(line, now)).collect();
     let mut head = HEAD.to_vec();
@@ -107,7 +106,7 @@ fn lines(transactions: &[ListedTransaction]) -> String {
     table(&head, &rows)
 }
 
-fn row(line: &ListedTransaction, now_ms: u64) -> Vec<String> {
+fn row(line: &TransactionLine, now_ms: u64) -> Vec<String> {
     let mark = match (line.stuck, line.restarted) {
         (true, _) => ", STUCK",
         (false, true) => ", restarted",

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use handfast_client::{
-    BulkCommand, Handfast,
-    wire::{Branch, Bulk, BulkDone, BulkEdit, BulkResolve, Selection},
+    Error, Handfast,
+    wire::{Branch, Bulk, BulkDone, BulkEdit, BulkExtend, BulkResolve},
 };
 
 use super::word::Word;
@@ -34,23 +34,25 @@ impl Word {
         }
     }
 
-    /// The command for one page of transactions.
-    fn for_page(&self, bulk: Bulk) -> BulkCommand {
+    /// Sends the command to one page of transactions.
+    async fn send_to_page(&self, hf: &Handfast, bulk: &Bulk) -> Result<BulkDone, Error> {
+        let Bulk { filter, reason, dry_run } = bulk.clone();
         match self {
-            Self::Commit => BulkCommand::Commit(bulk),
-            Self::Abort => BulkCommand::Abort(bulk),
-            Self::Retry { .. } => BulkCommand::Retry(bulk),
-            Self::Rerun { .. } => BulkCommand::Rerun(bulk),
-            Self::Extend(extend) => BulkCommand::Extend(bulk, extend.clone()),
+            Self::Commit => hf.commit_all(bulk).await,
+            Self::Abort => hf.abort_all(bulk).await,
+            Self::Retry { .. } => hf.retry_all(bulk).await,
+            Self::Rerun { .. } => hf.rerun_all(bulk).await,
+            Self::Extend(extend) => {
+                let (by, outlast_barriers) = (extend.by.clone(), extend.outlast_barriers);
+                hf.extend_all(&BulkExtend { filter, by, reason, outlast_barriers, dry_run }).await
+            }
             Self::Edit(branch) => {
-                let Bulk { filter, reason, dry_run } = bulk;
                 let branch = Branch::clone(branch);
-                BulkCommand::Edit(BulkEdit { filter, branch, reason, dry_run }.into())
+                hf.edit_all(&BulkEdit { filter, branch, reason, dry_run }).await
             }
             &Self::Resolve { ref branch, outcome, .. } => {
-                let Bulk { filter, reason, dry_run } = bulk;
                 let branch = branch.clone();
-                BulkCommand::Resolve(BulkResolve { filter, branch, outcome, reason, dry_run })
+                hf.resolve_all(&BulkResolve { filter, branch, outcome, reason, dry_run }).await
             }
         }
     }
@@ -66,16 +68,16 @@ pub async fn tell(
 ) -> Result<Exit, Failure> {
     let hf = hf.with_timeout(PATIENCE);
     let Whom { filter, dry_run: only_look, yes, .. } = whom;
-    let (filter, selection) = filter.into_parts();
+    let filter = filter.into_list_filter();
     let bulk = Bulk { filter, reason, dry_run: Some(true) };
     if only_look || !yes {
-        let looked = pages(&hf, &word, bulk.clone(), &selection, output).await?;
+        let looked = pages(&hf, &word, bulk.clone(), output).await?;
         if only_look || looked.taken.is_empty() {
             return Ok(report(&looked, &word, output));
         }
         confirm(&word, &looked)?;
     }
-    let done = pages(&hf, &word, Bulk { dry_run: None, ..bulk }, &selection, output).await?;
+    let done = pages(&hf, &word, Bulk { dry_run: None, ..bulk }, output).await?;
     Ok(report(&done, &word, output))
 }
 
@@ -85,7 +87,6 @@ async fn pages(
     hf: &Handfast,
     word: &Word,
     mut bulk: Bulk,
-    selection: &Selection,
     output: &Output,
 ) -> Result<BulkDone, Failure> {
     let is_dry = bulk.dry_run == Some(true);
@@ -94,8 +95,7 @@ async fn pages(
     let mut all = BulkDone { dry_run: is_dry, ..BulkDone::default() };
     let mut ticker = Ticker::new(output);
     loop {
-        let command = word.for_page(bulk.clone());
-        let page = hf.command_all(&command, selection).await.map_err(|error| {
+        let page = word.send_to_page(hf, &bulk).await.map_err(|error| {
             let told = all.taken.len();
             if !is_dry && told > 0 {
                 let repeat = match word {

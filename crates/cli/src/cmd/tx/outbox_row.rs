@@ -2,7 +2,7 @@
 
 use handfast_client::{
     Handfast,
-    wire::{self, BranchState, BranchView, State, TransactionView},
+    wire::{self, BranchState, BranchView, State, Transaction},
 };
 
 use super::word::{self, Word};
@@ -21,7 +21,7 @@ pub async fn drop_row(
     confirm: Confirm,
     output: &Output,
 ) -> Result<Exit, Failure> {
-    let Some(branch) = row_of(&hf.view(gid).await?).map(|branch| branch.name.clone()) else {
+    let Some(branch) = row_of(&hf.get(gid).await?).map(|branch| branch.name.clone()) else {
         let cure = "`handfast tx ls --state stuck --prefix outbox-row-` lists those that do";
         return Err(Failure::new(Exit::Usage, format!("`{gid}` keeps no outbox row")).cure(cure));
     };
@@ -39,14 +39,14 @@ pub async fn drop_row(
 }
 
 /// The delivery of a transaction that keeps an outbox row.
-fn row_of(t: &TransactionView) -> Option<&BranchView> {
+fn row_of(t: &Transaction) -> Option<&BranchView> {
     let is_row =
         |b: &&BranchView| b.calls.first().is_some_and(|it| it.call.starts_with("OUTBOX /"));
     t.branches.first().filter(is_row)
 }
 
 /// For an outbox row without effect. Its transaction commits all the same.
-pub(super) fn verdict(t: &TransactionView) -> Option<&'static str> {
+pub(super) fn verdict(t: &Transaction) -> Option<&'static str> {
     let state = row_of(t).filter(|_| t.state == State::Committed)?.state;
     match t.labels.get("result").map(String::as_str) {
         _ if state == BranchState::Resolved => {

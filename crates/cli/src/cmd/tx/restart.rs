@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt::Write as _};
 use futures_util::{StreamExt as _, stream};
 use handfast_client::{
     Error, Handfast,
-    wire::{self, BulkRestart, BulkRestarted, Restarted, Selection},
+    wire::{self, BulkRestart, BulkRestarted, Restarted},
 };
 
 use super::many;
@@ -59,17 +59,14 @@ async fn restart_one(
 
 async fn restart_many(hf: &Handfast, args: Restart, output: &Output) -> Result<Exit, Failure> {
     let Restart { whom, version, again, reason, .. } = args;
-    let (filter, selection) = whom.filter.into_parts();
-    let mut bulk = BulkRestart::default();
-    bulk.reason.push_str(&reason);
-    bulk.filter = filter;
-    bulk.version = version;
-    bulk.again = again;
+    let filter = whom.filter.into_list_filter();
+    let mut bulk =
+        BulkRestart { filter, reason: reason.to_string(), version, again, dry_run: None };
     if whom.yes {
-        return Ok(report(&pages(hf, bulk, &selection, output).await?, output));
+        return Ok(report(&pages(hf, bulk, output).await?, output));
     }
     bulk.dry_run = Some(true);
-    let preview = pages(hf, bulk, &selection, output).await?;
+    let preview = pages(hf, bulk, output).await?;
     if whom.dry_run || preview.done.taken.is_empty() {
         return Ok(report(&preview, output));
     }
@@ -158,7 +155,6 @@ fn unconfirmed(error: Error) -> Failure {
 async fn pages(
     hf: &Handfast,
     mut bulk: BulkRestart,
-    selection: &Selection,
     output: &Output,
 ) -> Result<BulkRestarted, Failure> {
     let is_dry = bulk.dry_run == Some(true);
@@ -168,7 +164,7 @@ async fn pages(
     all.done.dry_run = is_dry;
     let mut ticker = Ticker::new(output);
     loop {
-        let page = hf.restart_all(&bulk, selection).await.map_err(|error| {
+        let page = hf.restart_all(&bulk).await.map_err(|error| {
             let count = all.done.taken.len();
             if !is_dry && count > 0 {
                 output.talk(&format!("{count} were restarted before this error"));

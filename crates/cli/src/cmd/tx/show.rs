@@ -15,13 +15,12 @@ use std::fmt::Write as _;
 
 use handfast_client::wire::{
     BranchKind, BranchState, BranchView, CallView, Decide, State, StepFailure, TimelineEntry,
-    TransactionView,
+    Transaction,
 };
 use handfast_saga::kind_word;
 
 use crate::{
     cmd::queues,
-    legacy,
     output::{clean, relative, span, table, utc},
 };
 
@@ -31,7 +30,7 @@ pub use waits::awaited;
 const SHOWN_CHARS_MAX: usize = 60;
 
 /// `has_details`: the view comes from a `GET`, so it says whether the run was restarted.
-pub fn page(t: &TransactionView, has_details: bool, now_ms: u64) -> String {
+pub fn page(t: &Transaction, has_details: bool, now_ms: u64) -> String {
     let failures = t.step_failures.as_slice();
     // The node's clock may be ahead of ours, as a test clock is.
     let now_ms = t.timeline.last().map_or(now_ms, |entry| entry.at_ms.max(now_ms));
@@ -89,7 +88,7 @@ pub fn page(t: &TransactionView, has_details: bool, now_ms: u64) -> String {
 }
 
 /// The page of a snapshot read: its rows, or why there are none.
-pub fn snapshot(t: &TransactionView) -> String {
+pub fn snapshot(t: &Transaction) -> String {
     match t.reason {
         Some(_) => format!("The snapshot was not read.\n{}", because(t, false)),
         None if t.results.is_empty() => {
@@ -100,7 +99,7 @@ pub fn snapshot(t: &TransactionView) -> String {
 }
 
 /// Why it has aborted.
-fn because(t: &TransactionView, is_restarted: bool) -> String {
+fn because(t: &Transaction, is_restarted: bool) -> String {
     let mut text = String::new();
     if let Some(reason) = &t.reason {
         let branch = reason.branch.as_ref().map(|b| format!("branch {b}: ")).unwrap_or_default();
@@ -138,7 +137,7 @@ pub fn state_word(state: State) -> &'static str {
     }
 }
 
-fn held(t: &TransactionView) -> &'static str {
+fn held(t: &Transaction) -> &'static str {
     if t.branches.iter().any(|b| b.session) {
         "its application prepares its sessions, and then asks to commit"
     } else if t.joinable {
@@ -150,7 +149,7 @@ fn held(t: &TransactionView) -> &'static str {
     }
 }
 
-fn meaning(t: &TransactionView, now_ms: u64) -> String {
+fn meaning(t: &Transaction, now_ms: u64) -> String {
     let decided = t.decided_at_ms.map(|at| format!(" {}", relative(at, now_ms)));
     let decided = decided.unwrap_or_default();
     if let Some(queued) = &t.queued {
@@ -224,17 +223,17 @@ fn meaning(t: &TransactionView, now_ms: u64) -> String {
 }
 
 /// Whether the timeline has this entry for the branch.
-fn was(t: &TransactionView, b: &BranchView, what: &str) -> bool {
+fn was(t: &Transaction, b: &BranchView, what: &str) -> bool {
     t.timeline.iter().any(|line| line.what == what && line.branch.as_ref() == Some(&b.name))
 }
 
 /// Whether a branch that was lost is being run again.
-fn is_rerun(t: &TransactionView, b: &BranchView) -> bool {
+fn is_rerun(t: &Transaction, b: &BranchView) -> bool {
     b.state == BranchState::InDoubt && t.state == State::Mixed && was(t, b, "run again")
 }
 
 /// How much of a mixed transaction has happened.
-fn mixed(t: &TransactionView) -> &'static str {
+fn mixed(t: &Transaction) -> &'static str {
     let is_commit = t.reason.is_none();
     let is_against = |b: &BranchView| match b.state {
         BranchState::Heuristic => true,
@@ -249,23 +248,23 @@ fn mixed(t: &TransactionView) -> &'static str {
 }
 
 /// Whether a branch has happened, as an operator last declared it.
-fn resolved_as(t: &TransactionView, b: &BranchView) -> Option<bool> {
+fn resolved_as(t: &Transaction, b: &BranchView) -> Option<bool> {
     let lines = t.timeline.iter().rev().filter(|line| line.branch.as_ref() == Some(&b.name));
     lines.into_iter().find_map(|line| match line.what.as_str() {
         "declared done" => Some(true),
         "declared undone" => Some(false),
-        "resolved" => Some(legacy::is_resolved_as_committed(line)),
+        "resolved" => line.committed,
         _ => None,
     })
 }
 
 /// The branches that have not started.
-fn waiting(t: &TransactionView) -> impl Iterator<Item = &BranchView> {
+fn waiting(t: &Transaction) -> impl Iterator<Item = &BranchView> {
     t.branches.iter().filter(|b| b.state == BranchState::Waiting && b.waiting.is_none())
 }
 
 /// A branch that was finished against the decision, and that no operator has resolved.
-fn against(t: &TransactionView) -> Option<&BranchView> {
+fn against(t: &Transaction) -> Option<&BranchView> {
     t.branches.iter().find(|b| b.state == BranchState::Heuristic)
 }
 
@@ -277,14 +276,14 @@ fn stays(b: &BranchView) -> bool {
 }
 
 /// After an abort: whether this is a step that may be done, and has no undo.
-fn stays_in_doubt(t: &TransactionView, b: &BranchView) -> bool {
+fn stays_in_doubt(t: &Transaction, b: &BranchView) -> bool {
     let lacks_undo = !b.calls.is_empty() && b.calls.iter().all(|call| call.verb != "undo");
     let is_open = b.kind == BranchKind::Step && b.state == BranchState::InDoubt;
     is_open && t.reason.is_some() && (t.state == State::Aborted || lacks_undo)
 }
 
 /// For an abort: which steps were undone, and which were not.
-fn undone(t: &TransactionView) -> String {
+fn undone(t: &Transaction) -> String {
     let is_over = t.state == State::Aborted;
     if !is_over && t.state != State::Aborting {
         return String::new();
@@ -304,7 +303,7 @@ fn undone(t: &TransactionView) -> String {
     said.map(|(what, names)| format!("  {what}: {names}.\n")).collect()
 }
 
-fn branches(t: &TransactionView, failures: &[StepFailure], now_ms: u64) -> String {
+fn branches(t: &Transaction, failures: &[StepFailure], now_ms: u64) -> String {
     let branches = &t.branches;
     let row = |b: &BranchView| {
         vec![
@@ -364,7 +363,7 @@ pub fn shortened(text: String) -> String {
     }
 }
 
-fn branch_word(t: &TransactionView, b: &BranchView) -> &'static str {
+fn branch_word(t: &Transaction, b: &BranchView) -> &'static str {
     match b.state {
         BranchState::Waiting => "waiting",
         BranchState::Working => "working",
@@ -390,7 +389,7 @@ fn branch_word(t: &TransactionView, b: &BranchView) -> &'static str {
     }
 }
 
-fn timeline(t: &TransactionView, now_ms: u64) -> String {
+fn timeline(t: &Transaction, now_ms: u64) -> String {
     let entries = &t.timeline;
     // Only transactions with a plan, and those of Paxos commit, record that they begin.
     let begun = entries.iter().find(|entry| entry.what == "begun");
@@ -426,7 +425,7 @@ fn timeline(t: &TransactionView, now_ms: u64) -> String {
 }
 
 /// `before_ms` is the time of the entry before, if it is known.
-fn row(t: &TransactionView, entry: &TimelineEntry, before_ms: Option<u64>) -> Vec<String> {
+fn row(t: &Transaction, entry: &TimelineEntry, before_ms: Option<u64>) -> Vec<String> {
     let passed = before_ms.map(|before_ms| span(entry.at_ms.saturating_sub(before_ms)));
     let detail = detail(entry);
     let branch = t.branches.iter().find(|b| entry.branch.as_ref() == Some(&b.name));
@@ -475,7 +474,10 @@ pub fn call_lines(calls: &[CallView]) -> impl Iterator<Item = String> + '_ {
 
 /// Whether both entries are tries of the same branch with the same answer.
 fn is_same(one: &TimelineEntry, other: &TimelineEntry) -> bool {
-    let said = legacy::failed_attempt;
+    let said = |entry: &TimelineEntry| {
+        let attempt = entry.attempt.as_ref()?;
+        Some((attempt.call.clone(), attempt.answer.clone()?))
+    };
     let is_seen = one.position.is_none() && other.position.is_none();
     is_seen && one.branch == other.branch && said(one).is_some() && said(one) == said(other)
 }

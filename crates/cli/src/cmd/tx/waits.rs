@@ -85,7 +85,7 @@ fn tell(what: &str, answer: Result<Receipt, Error>, output: &Output) -> Result<E
         let whether = format!("the {what} has arrived");
         Failure::of_change(error, &whether, "repeat the command: it counts once")
     })?;
-    output.data(&receipt, |Receipt { gid, branch, status, differs, ignored, unused_as }| {
+    output.data(&receipt, |Receipt { gid, branch, status, differs, unused_as, .. }| {
         if let Some(unused) = unused_as {
             return format!(
                 "{gid}, branch {branch}: the run does not use the {what}: see `handfast tx show \
@@ -93,13 +93,14 @@ fn tell(what: &str, answer: Result<Receipt, Error>, output: &Output) -> Result<E
             );
         }
         let became = match status {
-            _ if *ignored => "is ignored: the wait's `accept` is false for it",
+            ReceiptStatus::Ignored => "is ignored: the wait's `accept` is false for it",
             ReceiptStatus::Taken => "has taken effect",
             ReceiptStatus::Kept => "is kept until the branch's turn",
             ReceiptStatus::Repeated if *differs => {
                 "was already received WITH DIFFERENT DATA; the earlier data is used"
             }
             ReceiptStatus::Repeated => "was already received, and counts once",
+            _ => "has arrived",
         };
         format!("{gid}, branch {branch}: the {what} {became}\n")
     });

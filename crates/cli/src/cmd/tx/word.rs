@@ -57,13 +57,8 @@ pub async fn tell(
             return say_or_look(dry, said, looked, output).await;
         }
         Word::Resolve { branch, outcome, step_output, anyway } => {
-            let resolve = Resolve { branch: branch.unwrap_or_default(), outcome, reason };
-            if !step_output.is_null() {
-                let mut resolve = wire::ResolveRequest::from(resolve);
-                resolve.output = step_output;
-                let said = hf.resolve_with(gid, &resolve);
-                return say_or_look(dry, said, hf.dry_resolve_with(gid, &resolve), output).await;
-            }
+            let branch = branch.unwrap_or_default();
+            let resolve = Resolve { branch, outcome, reason, output: step_output };
             if anyway {
                 let said = hf.resolve_anyway(gid, &resolve);
                 let looked = hf.dry_resolve_anyway(gid, &resolve);

@@ -53,9 +53,6 @@ pub struct ConflictRetry {
     is_taken_back: bool,
 }
 
-/// The released name of [`ConflictRetry`].
-pub type Again = ConflictRetry;
-
 impl ConflictRetry {
     /// `None` if the transaction must not run again.
     pub(crate) fn new(begin: &Begin, protocol: Option<&Protocol>) -> Option<Self> {

@@ -53,9 +53,6 @@ pub struct BranchHistory {
     pub(crate) late_attempts: Vec<String>,
 }
 
-/// The released name of [`BranchHistory`].
-pub type Course = BranchHistory;
-
 /// One wait of a branch for a signal, a time or a reply. Times are in ms since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct WaitPeriod {

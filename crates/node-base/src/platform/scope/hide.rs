@@ -73,7 +73,7 @@ impl<T: Hide> Hide for (bool, T) {
     }
 }
 
-impl Hide for wire::TransactionView {
+impl Hide for wire::Transaction {
     fn hide(&mut self, scope: &Scope) {
         self.reason.hide(scope);
         self.branches.hide(scope);
@@ -105,7 +105,7 @@ impl Hide for wire::TimelineEntry {
     }
 }
 
-impl Hide for wire::TransactionList {
+impl Hide for wire::TransactionPage {
     fn hide(&mut self, scope: &Scope) {
         for line in &mut self.transactions {
             line.stuck_at.hide(scope);

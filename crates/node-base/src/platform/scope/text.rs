@@ -21,7 +21,7 @@ impl Scope {
     /// # Errors
     /// The first resource or name outside the scope.
     #[doc(hidden)]
-    pub fn check_request(&self, wanted: &wire::TransactionRequest) -> Result<(), Problem> {
+    pub fn check_request(&self, wanted: &wire::BeginTransaction) -> Result<(), Problem> {
         wanted.gid.iter().try_for_each(|gid| self.check_name("gid", gid))?;
         wanted.ask.iter().try_for_each(|ask| self.check_resource("ask.resource", &ask.resource))?;
         wanted.sessions.values().try_for_each(|at| self.check_resource("sessions", at))?;
@@ -98,8 +98,8 @@ impl Scope {
     #[doc(hidden)]
     pub fn check_chosen(
         &self,
-        written: &wire::Definition,
-        run: Option<&wire::TransactionRequest>,
+        written: &wire::SagaDefinition,
+        run: Option<&wire::BeginTransaction>,
     ) -> Result<(), Problem> {
         let fixed = all_names(&written.locks, &written.branches);
         let filled = run.map_or_else(|| fixed.clone(), |run| all_names(&run.locks, &run.branches));

@@ -27,9 +27,9 @@ pub(super) fn voting_line(
     gid: &str,
     voting: &Voting,
     since_ms: Option<u64>,
-) -> wire::ListedTransaction {
+) -> wire::TransactionLine {
     let changed_at_ms = since_ms.unwrap_or_else(now_ms);
-    let mut line = wire::ListedTransaction::new(gid.into(), voting_state(voting), changed_at_ms);
+    let mut line = wire::TransactionLine::new(gid.into(), voting_state(voting), changed_at_ms);
     line.resources.extend(voting.branches.iter().map(|voter| voter.resource.clone()));
     line.resources.sort_unstable();
     line.resources.dedup();
@@ -55,15 +55,14 @@ pub(super) fn recorded_line(
     reader: &dyn LogReader,
     line: Line,
     has_steps: bool,
-) -> wire::ListedTransaction {
+) -> wire::TransactionLine {
     let words: Vec<&str> = line.label.split(' ').collect();
     let resources = words.iter().filter(|word| !word.starts_with('!'));
     let is_stuck = words.contains(&"!stuck");
     let has_more = is_stuck || line.state.ends_with(WAITING);
     let saved = if has_more { recorded(reader, &line.name) } else { Saved::default() };
     let saga = saga_in(&line).map(String::from);
-    let mut listed =
-        wire::ListedTransaction::new(line.name, state(&line.state), line.changed_at_ms);
+    let mut listed = wire::TransactionLine::new(line.name, state(&line.state), line.changed_at_ms);
     listed.saga = saga;
     listed.resources.extend(resources.map(|word| (*word).into()));
     listed.labels.extend(words.iter().copied().filter_map(labels::parse));
@@ -87,10 +86,10 @@ pub(super) fn recorded(reader: &dyn LogReader, gid: &str) -> Saved {
 }
 
 pub(crate) fn page_of(
-    lines: Vec<wire::ListedTransaction>,
+    lines: Vec<wire::TransactionLine>,
     next: Option<String>,
-) -> wire::TransactionList {
-    let mut page = wire::TransactionList::default();
+) -> wire::TransactionPage {
+    let mut page = wire::TransactionPage::default();
     page.transactions = lines;
     page.next = next;
     page

@@ -26,12 +26,9 @@ pub(crate) struct ListOptions {
 }
 
 impl ListOptions {
-    pub(crate) fn new(
-        wanted: &wire::TransactionFilter,
-        is_migrated: bool,
-    ) -> Result<Self, Problem> {
+    pub(crate) fn new(wanted: &wire::ListFilter, is_migrated: bool) -> Result<Self, Problem> {
         let bad_query = |detail: String| Problem::new(&codes::BAD_QUERY, detail);
-        let wire::TransactionFilter { ref label, since_ms, until_ms, .. } = *wanted;
+        let wire::ListFilter { ref label, since_ms, until_ms, .. } = *wanted;
         if since_ms.zip(until_ms).is_some_and(|(since, until)| since > until) {
             return Err(bad_query("`since_ms` is after `until_ms`".into()).cure("Swap the times."));
         }
@@ -56,7 +53,7 @@ impl ListOptions {
     }
 
     /// Whether a line fits these options. This is for lines that the log has not filtered.
-    pub(crate) fn selects(&self, line: &wire::ListedTransaction) -> bool {
+    pub(crate) fn selects(&self, line: &wire::TransactionLine) -> bool {
         let LogSelection { words, since_ms, until_ms } = &self.selection;
         let has_label = |word: &String| {
             line.labels.iter().any(|(name, text)| labels::word(name, text) == *word)
@@ -69,7 +66,7 @@ impl ListOptions {
     }
 
     /// Adds the labels and steps to a line whose records have been read.
-    pub(crate) fn add_details(&self, line: &mut wire::ListedTransaction, saved: &Saved) {
+    pub(crate) fn add_details(&self, line: &mut wire::TransactionLine, saved: &Saved) {
         if let Some(known) = &saved.known {
             line.labels.extend(known.labels().iter().cloned());
             line.restarted = known.next_try().is_some();

@@ -43,7 +43,7 @@ const LOG_PAGES_MAX: usize = 20;
 /// The query for one page.
 #[derive(Clone)]
 pub(crate) struct List {
-    filter: wire::TransactionFilter,
+    filter: wire::ListFilter,
     after: Option<Cursor>,
     limit: usize,
     /// The query to the log; `None` if only memory knows the wanted state.
@@ -54,7 +54,7 @@ pub(crate) struct List {
 }
 
 /// Lines of transactions that wait for votes, each with its run.
-pub(crate) type VotingLines = Vec<(RunId, wire::ListedTransaction)>;
+pub(crate) type VotingLines = Vec<(RunId, wire::TransactionLine)>;
 
 /// What memory knows of a transaction beyond its line in the log.
 #[derive(Serialize, Deserialize)]
@@ -104,7 +104,7 @@ impl Cursor {
 }
 
 impl List {
-    pub(crate) fn new(filter: wire::TransactionFilter) -> Result<Self, Rejected> {
+    pub(crate) fn new(filter: wire::ListFilter) -> Result<Self, Rejected> {
         let after = filter.after.as_ref().map(|after| {
             let no_page = || Rejected::WrongState(format!("`{after}` is no page"));
             Cursor::parse(after).ok_or_else(no_page)
@@ -270,7 +270,7 @@ impl List {
     }
 
     fn fits(&self, gid: &str, voting: &Voting) -> bool {
-        let wire::TransactionFilter { state, resource, saga, prefix, .. } = &self.filter;
+        let wire::ListFilter { state, resource, saga, prefix, .. } = &self.filter;
         let state_fits = match state.as_deref() {
             Some("held") => voting_state(voting) == wire::State::Held,
             Some("preparing") => voting_state(voting) == wire::State::Preparing,
@@ -301,7 +301,7 @@ impl List {
         reader: &dyn LogReader,
         scans: &Scans,
         mut voting: VotingLines,
-    ) -> Result<Option<wire::TransactionList>, LogError> {
+    ) -> Result<Option<wire::TransactionPage>, LogError> {
         // This precedes the page, so that whatever changes after the page changes after this time.
         let may_miss = self.after.is_none() && self.log.is_some() && !self.options.is_by_gid;
         let recheck_ms = may_miss.then(|| scans.last_change_ms(reader)).transpose()?;
@@ -343,7 +343,7 @@ impl List {
     }
 
     /// Whether memory may know more about a line than the log.
-    pub(super) fn is_more_in_memory(line: &wire::ListedTransaction) -> bool {
+    pub(super) fn is_more_in_memory(line: &wire::TransactionLine) -> bool {
         use wire::State::{Aborting, Committing, Running};
         line.stuck || matches!(line.state, Running | Committing | Aborting)
     }
@@ -354,7 +354,7 @@ impl List {
     pub(crate) fn add_live_details(
         &self,
         mut latest: BTreeMap<String, LiveLineDetails>,
-        page: &mut wire::TransactionList,
+        page: &mut wire::TransactionPage,
     ) {
         let lines = page.transactions.iter_mut().filter(|line| Self::is_more_in_memory(line));
         for line in lines {
@@ -382,7 +382,7 @@ impl List {
         lines.sort_unstable_by_key(|(run, _)| Reverse(*run));
         lines.dedup_by_key(|(run, _)| *run);
         let mut earliest = BTreeMap::new();
-        let timed = |(run, line): (RunId, wire::ListedTransaction)| {
+        let timed = |(run, line): (RunId, wire::TransactionLine)| {
             let at_ms = earliest.entry(run.epoch).or_insert(u64::MAX);
             *at_ms = line.changed_at_ms.min(*at_ms);
             (*at_ms, (run, line))
@@ -394,7 +394,7 @@ impl List {
 }
 
 /// The query to the log for a filter; `None` if only memory knows the wanted state.
-fn log_query(filter: &wire::TransactionFilter) -> Result<Option<ListQuery>, Rejected> {
+fn log_query(filter: &wire::ListFilter) -> Result<Option<ListQuery>, Rejected> {
     let mut query = ListQuery {
         prefix: filter.prefix.clone(),
         label: filter.resource.clone(),

@@ -20,7 +20,7 @@ impl ScopedApi<'_> {
         (signal, sent_ms): (&wire::SendSignal, u64),
         by: &str,
         mut refusal: Problem,
-    ) -> Result<wire::Acknowledgement, Problem> {
+    ) -> Result<wire::Receipt, Problem> {
         let mut gid = requested.to_owned();
         while let Some(later) = self.later_receiver(&gid, &refusal).await? {
             gid = later;

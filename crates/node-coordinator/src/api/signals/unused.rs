@@ -9,7 +9,7 @@ use handfast_node_base::{
     platform::scope::Scope,
     problem::{Problem, codes},
 };
-use handfast_wire::{self as wire, AcknowledgementStatus};
+use handfast_wire::{self as wire, ReceiptStatus};
 
 use super::{ForwardedCommand, ScopedApi, is_same_json};
 use crate::model::{
@@ -55,10 +55,10 @@ impl ScopedApi<'_> {
         self,
         gid: &str,
         signal: &SignalForRun<'_>,
-    ) -> Result<Option<wire::Acknowledgement>, Problem> {
+    ) -> Result<Option<wire::Receipt>, Problem> {
         let Some(unused) = signal.unused("") else { return Ok(None) };
         let is_there = self.api.stored_run(&unused.gid).await?.is_some();
-        Ok(is_there.then(|| receipt(gid, &unused, AcknowledgementStatus::Repeated)))
+        Ok(is_there.then(|| receipt(gid, &unused, ReceiptStatus::Repeated)))
     }
 
     /// The receipt for a signal that the machine has not recorded; `None` if its answer stands.
@@ -67,24 +67,24 @@ impl ScopedApi<'_> {
         (gid, known): (&str, &Known),
         (name, data): (&str, &str),
         answer: &Answer,
-    ) -> Result<Option<wire::Acknowledgement>, Problem> {
+    ) -> Result<Option<wire::Receipt>, Problem> {
         let signal = SignalForRun::new((gid, known), name, data)?;
         if let Some(wait) = signal.wait_with_same_id() {
-            let status = AcknowledgementStatus::Repeated;
-            return Ok(Some(wire::Acknowledgement::new(gid.into(), wait.into(), status)));
+            let status = ReceiptStatus::Repeated;
+            return Ok(Some(wire::Receipt::new(gid.into(), wait.into(), status)));
         }
         let (unused, status) = match answer {
             Answer::Receipt { status: Receipt::Repeated { .. }, .. } if signal.has_undo() => {
-                (signal.unused(SECOND), AcknowledgementStatus::Ignored)
+                (signal.unused(SECOND), ReceiptStatus::Ignored)
             }
             Answer::Receipt { status: Receipt::Repeated { .. }, .. } if !signal.is_dropped() => {
-                (signal.unused(SECOND), AcknowledgementStatus::Repeated)
+                (signal.unused(SECOND), ReceiptStatus::Repeated)
             }
             Answer::TooLate(_) if signal.is_dropped() || self.awaits_try(gid, known).await? => {
                 return Ok(None);
             }
             Answer::TooLate(why) if signal.has_undo() => {
-                (signal.unused_unless_declared(&why.to_string()), AcknowledgementStatus::Ignored)
+                (signal.unused_unless_declared(&why.to_string()), ReceiptStatus::Ignored)
             }
             // An operator is told to refund it, so its sender must not be.
             Answer::TooLate(_) => {
@@ -95,7 +95,7 @@ impl ScopedApi<'_> {
                     && known.decision.is_some()
                 {
                     true => {
-                        let status = AcknowledgementStatus::Repeated;
+                        let status = ReceiptStatus::Repeated;
                         Ok(signal.unused("").map(|unused| receipt(gid, &unused, status)))
                     }
                     false => self.receipt_if_handed_over(gid, &signal).await,
@@ -105,7 +105,7 @@ impl ScopedApi<'_> {
         };
         let Some(unused) = unused else { return Ok(None) };
         let mut receipt = receipt(gid, &unused, status);
-        receipt.differs = status == AcknowledgementStatus::Repeated;
+        receipt.differs = status == ReceiptStatus::Repeated;
         self.begin_unused(unused).await?;
         Ok(Some(receipt))
     }
@@ -158,12 +158,8 @@ fn is_lasting(refusal: &Problem) -> bool {
     !refusal.retryable && refusal.status < 500 && refusal.code != codes::ON_HOLD.name
 }
 
-fn receipt(
-    gid: &str,
-    unused: &UnusedSignal,
-    status: AcknowledgementStatus,
-) -> wire::Acknowledgement {
-    let mut receipt = wire::Acknowledgement::new(gid.into(), unused.wait.name.clone(), status);
+fn receipt(gid: &str, unused: &UnusedSignal, status: ReceiptStatus) -> wire::Receipt {
+    let mut receipt = wire::Receipt::new(gid.into(), unused.wait.name.clone(), status);
     receipt.unused_as = Some(unused.gid.clone());
     receipt
 }

@@ -5,7 +5,7 @@ use handfast_node_base::problem::{Problem, codes};
 use handfast_wire as wire;
 
 use super::ScopedApi;
-use crate::api::{at_holder::ForwardedCommand, bulk::BulkOperation};
+use crate::api::{at_holder::ForwardedCommand, bulk::BulkCommand};
 
 impl ScopedApi<'_> {
     /// What a later try shows of a run that the log has forgotten: that it has aborted, and was
@@ -14,7 +14,7 @@ impl ScopedApi<'_> {
         self,
         gid: &str,
         refusal: Problem,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let is_missing = refusal.wire().code == codes::NO_SUCH_TRANSACTION.name;
         if !is_missing || handfast_core::id::check_name(gid).is_err() {
             return Err(refusal);
@@ -24,7 +24,7 @@ impl ScopedApi<'_> {
         });
         let Some(later) = later else { return Err(refusal) };
         let mut view =
-            wire::TransactionView::new(gid.into(), wire::Outcome::Aborted, wire::State::Aborted);
+            wire::Transaction::new(gid.into(), wire::Outcome::Aborted, wire::State::Aborted);
         view.saga = later.known.saga().map(String::from);
         view.labels.extend(later.known.labels().iter().cloned());
         view.restarted_as = Some(later.gid);
@@ -36,12 +36,12 @@ impl ScopedApi<'_> {
     pub(in crate::api) async fn finish_abort(
         self,
         gid: &str,
-        response: Result<wire::TransactionView, Problem>,
+        response: Result<wire::Transaction, Problem>,
         (reason, by): (String, &str),
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let aborted = match response {
             Ok(known) if known.outcome == wire::Outcome::Committed => {
-                return Err(Problem::new(&codes::WRONG_STATE, "it is committed").with(known.into()));
+                return Err(Problem::new(&codes::WRONG_STATE, "it is committed").with(known));
             }
             Ok(known) if known.outcome == wire::Outcome::Aborted && known.saga.is_some() => known,
             Ok(other) => return Ok(other),
@@ -55,9 +55,8 @@ impl ScopedApi<'_> {
             return Ok(crate::model::view::unknown(gid));
         };
         if let Some(newest) = newest.filter(|newest| newest.gid != gid) {
-            let mut abort = wire::BulkRequest::default();
-            abort.reason = reason;
-            let abort = BulkOperation::Abort(abort);
+            let abort = wire::Bulk { reason, ..Default::default() };
+            let abort = BulkCommand::Abort(abort);
             let command =
                 ForwardedCommand::Bulk { command: abort.clone().into(), scope: self.scope.clone() };
             let (_, call) = command.to(&newest.gid, by);

@@ -92,7 +92,7 @@ impl ScopedApi<'_> {
 
     /// Whether the parent had committed before this run aborted. It then has not acted on the
     /// abort, and will never start the run anew.
-    async fn has_parent_committed_first(self, known: &Known, run: &wire::TransactionView) -> bool {
+    async fn has_parent_committed_first(self, known: &Known, run: &wire::Transaction) -> bool {
         let parent = known.plan.as_ref().and_then(|plan| plan.terms.parent.as_deref());
         let Some(parent) = parent else { return false };
         self.show(parent, false).await.is_ok_and(|parent| {
@@ -152,7 +152,7 @@ impl ScopedApi<'_> {
     }
 
     /// As [`ScopedApi::show`], for a gid that another node may run.
-    pub async fn show_at_holder(self, gid: &str) -> Result<wire::TransactionView, Problem> {
+    pub async fn show_at_holder(self, gid: &str) -> Result<wire::Transaction, Problem> {
         let call =
             ShowTransaction { gid: gid.into(), scope: self.scope.clone(), with_values: false };
         self.api.role.run_at_holder(gid, call, self.show(gid, false)).await

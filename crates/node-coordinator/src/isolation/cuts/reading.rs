@@ -37,7 +37,7 @@ impl Isolation {
     pub(crate) async fn read_snapshot(
         self: &Arc<Self>,
         begin: Begin,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let read = self.read_checked(begin).await;
         let is_read = read.as_ref().is_ok_and(|read| read.outcome == wire::Outcome::Committed);
         match !is_read && self.role.ownership().is_handing_over() {
@@ -58,10 +58,7 @@ impl Isolation {
         }
     }
 
-    async fn read_checked(
-        self: &Arc<Self>,
-        begin: Begin,
-    ) -> Result<wire::TransactionView, Problem> {
+    async fn read_checked(self: &Arc<Self>, begin: Begin) -> Result<wire::Transaction, Problem> {
         let deadline = Instant::now() + Duration::from_millis(begin.timeout_ms);
         let (parts, names) = self.parts(begin.branches)?;
         let read = match self.cut(&parts, deadline).await {

@@ -138,8 +138,8 @@ impl Rules {
     /// # Errors
     /// The first error.
     #[doc(hidden)]
-    pub fn check_definition(&self, definition: &wire::Definition) -> Result<(), Problem> {
-        let wire::Definition { name, timeout_ms, deadline_ms, lock_wait_ms, branches, .. } =
+    pub fn check_definition(&self, definition: &wire::SagaDefinition) -> Result<(), Problem> {
+        let wire::SagaDefinition { name, timeout_ms, deadline_ms, lock_wait_ms, branches, .. } =
             &handfast_saga::expanded(definition).map_err(rules::problem)?;
         self.timeout("timeout", *timeout_ms)?;
         self.timeout("lock_wait", *lock_wait_ms)?;
@@ -328,7 +328,7 @@ fn with_same_rules(edit: wire::Branch, before: &wire::Branch) -> Result<wire::Br
 /// # Errors
 /// What is wrong with the command. Nothing has happened.
 pub fn resolve(resolve: wire::Resolve, anyway: bool) -> Result<(Command, String), Problem> {
-    let wire::Resolve { branch, outcome, reason } = resolve;
+    let wire::Resolve { branch, outcome, reason, .. } = resolve;
     let checked = needed_reason(reason).and_then(|reason| Ok((seen(outcome)?, reason)));
     let (committed, reason) = checked.map_err(|problem| problem.branch(&branch))?;
     Ok((Command::Resolve { branch, committed, anyway }, reason))

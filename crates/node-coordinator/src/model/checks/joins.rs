@@ -17,7 +17,7 @@ use handfast_saga::{
     responses::Rule,
     template::{self, GID},
 };
-use handfast_wire::{self as wire, BranchKind, TransactionRequest, join::Ticket, template::Name};
+use handfast_wire::{self as wire, BeginTransaction, BranchKind, join::Ticket, template::Name};
 use sha2::{Digest, Sha256};
 
 use super::{Rules, check_owner, hex, responses::planned};
@@ -41,7 +41,7 @@ fn hash(text: &str) -> String {
 }
 
 /// The hash for the terms of a new transaction; empty if it is not joinable.
-pub(super) fn hash_for_terms(gid: &str, request: &TransactionRequest) -> Result<String, Problem> {
+pub(super) fn hash_for_terms(gid: &str, request: &BeginTransaction) -> Result<String, Problem> {
     let wrong =
         |detail: &str, cure: &str| Err(Problem::new(&codes::WRONG_SHAPE, detail).cure(cure));
     match request.owner.as_deref().filter(|owner| owner.len() >= OWNER_BYTES_MIN) {

@@ -21,7 +21,7 @@ use handfast_saga::{
     Misplaced, Order, WAIT_MS_MAX, check_together, is_plain, known,
     template::{self, Use},
 };
-use handfast_wire::{self as wire, BranchKind, TransactionRequest, template::Name};
+use handfast_wire::{self as wire, BeginTransaction, BranchKind, template::Name};
 use serde_json::Value as Json;
 
 use super::{Rules, Trace, retry, rules, sql_steps, within};
@@ -47,8 +47,8 @@ const _: () = {
 };
 
 /// Whether a request needs a plan, because it has more than independent branches that prepare.
-pub(super) fn is_needed(request: &TransactionRequest) -> bool {
-    let TransactionRequest { open, deadline_ms, input, ask, branches, .. } = request;
+pub(super) fn is_needed(request: &BeginTransaction) -> bool {
+    let BeginTransaction { open, deadline_ms, input, ask, branches, .. } = request;
     let needs_plan = |branch: &wire::Branch| {
         // Without steps and input, there is nothing that the data of events could name.
         let outputs = || {
@@ -335,7 +335,7 @@ impl Rules {
     /// The terms of the whole plan.
     pub(super) fn terms(
         &self,
-        request: &TransactionRequest,
+        request: &BeginTransaction,
         timeout_ms: u64,
         trace: &Trace,
         now_ms: u64,
@@ -345,7 +345,7 @@ impl Rules {
                 "steps, deliveries, reservations and open transactions are decided by `log`";
             return Err(Problem::new(&codes::DECIDE_UNSUPPORTED, detail));
         }
-        let TransactionRequest { open, hold, .. } = *request;
+        let BeginTransaction { open, hold, .. } = *request;
         let waits = (open || hold).then_some(DEADLINE_MS);
         let deadline_ms = within("deadline", request.deadline_ms, DEADLINE_MS_MAX)?.or(waits);
         Ok(Terms {
@@ -377,7 +377,7 @@ impl Rules {
         })
     }
 
-    fn ask(&self, ask: &wire::Ask, request: &TransactionRequest) -> Result<Box<Ask>, Problem> {
+    fn ask(&self, ask: &wire::Ask, request: &BeginTransaction) -> Result<Box<Ask>, Problem> {
         let wrong = |detail: &str| Err(Problem::new(&codes::BAD_ASK, detail));
         if !request.open {
             return wrong(
@@ -424,15 +424,12 @@ pub(super) fn check_asking(branches: &[wire::Branch]) -> Result<(), Problem> {
 }
 
 /// A part of a request as it was written, if reading the request has changed a number.
-pub(super) fn written_field<'a>(
-    request: &'a TransactionRequest,
-    names: &[&str],
-) -> Option<&'a str> {
+pub(super) fn written_field<'a>(request: &'a BeginTransaction, names: &[&str]) -> Option<&'a str> {
     handfast_saga::digits::field(request.written.as_ref()?.text(), names)
 }
 
 /// Checks the input, and returns it as JSON.
-fn input(request: &TransactionRequest) -> Result<String, Problem> {
+fn input(request: &BeginTransaction) -> Result<String, Problem> {
     let Some(input) = &request.input else { return Ok(String::new()) };
     let bytes_max = handfast_wire::limits::INPUT_BYTES_MAX;
     let bad = |detail: String| Err(Problem::new(&codes::BAD_INPUT, detail));

@@ -10,7 +10,7 @@ use handfast_core::{
 };
 use handfast_node_base::problem::{Problem, codes};
 use handfast_saga::{Fault, check_until, foresee, is_plain, signals::undo_of};
-use handfast_wire::{self as wire, OnRefusal, OnTimeout, TransactionRequest, When};
+use handfast_wire::{self as wire, BeginTransaction, OnRefusal, OnTimeout, When};
 
 use crate::model::requests::Begin;
 
@@ -80,7 +80,7 @@ pub(super) fn described(mut branch: wire::Branch, rules: Option<&Rules>) -> wire
 }
 
 /// The rules of all branches of a request.
-pub(super) fn of_all(request: &TransactionRequest) -> Result<Vec<(Index, Rules)>, Problem> {
+pub(super) fn of_all(request: &BeginTransaction) -> Result<Vec<(Index, Rules)>, Problem> {
     let all = (0..).zip(&request.branches);
     let rules: Vec<_> = all.filter_map(|(at, branch)| Some((at, rules_of(branch)?))).collect();
     if request.open || request.hold {

@@ -8,7 +8,7 @@ use handfast_node_base::{
     config::BranchContent,
     problem::{Problem, codes},
 };
-use handfast_wire::{self as wire, TransactionRequest};
+use handfast_wire::{self as wire, BeginTransaction};
 
 use super::Rules;
 use crate::model::requests::Present;
@@ -30,7 +30,7 @@ impl Rules {
     }
 
     /// Puts the request's `sessions` behind its branches.
-    pub(super) fn append_sessions(&self, request: &mut TransactionRequest) -> Result<(), Problem> {
+    pub(super) fn append_sessions(&self, request: &mut BeginTransaction) -> Result<(), Problem> {
         for (name, resource) in &request.sessions {
             if !request.open {
                 let problem = Problem::new(&codes::WRONG_SHAPE, "`sessions` needs `open`");

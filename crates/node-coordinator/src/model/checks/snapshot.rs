@@ -3,7 +3,7 @@
 //! write, wait or lock. `Rules::begin` calls this check for every request.
 
 use handfast_node_base::problem::{Problem, codes};
-use handfast_wire::{self as wire, KeyOp, TransactionIsolation, TransactionRequest, Wait};
+use handfast_wire::{self as wire, BeginTransaction, KeyOp, TransactionIsolation, Wait};
 
 use super::plan;
 
@@ -11,7 +11,7 @@ const ONLY_READS: &str = "A snapshot only reads. To write, use the isolation `se
 const NOT_RECORDED: &str = "Leave it out: a snapshot is answered at once, and is not recorded.";
 
 /// Passes every request with another isolation.
-pub(super) fn check(request: &TransactionRequest) -> Result<(), Problem> {
+pub(super) fn check(request: &BeginTransaction) -> Result<(), Problem> {
     if request.isolation != Some(TransactionIsolation::Snapshot) {
         return Ok(());
     }

@@ -116,7 +116,7 @@ pub fn restart_of(known: &Known) -> Option<&RestartOf> {
 pub(crate) fn objections(
     known: &Known,
     live: &Live,
-    shown: &wire::TransactionView,
+    shown: &wire::Transaction,
     (is_superseded, is_before_restore): (bool, bool),
 ) -> Vec<Objection> {
     let (Some(plan), Some(_), Some(Decision::Abort(reason))) =
@@ -154,12 +154,7 @@ pub(crate) fn objections(
 }
 
 /// Whether the records show that the run has aborted at a step that failed, or was never taken.
-fn has_failed_step(
-    known: &Known,
-    plan: &Plan,
-    reason: &Reason,
-    shown: &wire::TransactionView,
-) -> bool {
+fn has_failed_step(known: &Known, plan: &Plan, reason: &Reason, shown: &wire::Transaction) -> bool {
     let all = || (0..).take(known.branches.len());
     let name = |at: Index| &known.branches[usize::from(at)].name;
     // A service that has accepted the work has not failed, however long it takes.

@@ -9,7 +9,7 @@ use handfast_core::{
     work::Work,
 };
 use handfast_node_base::platform::stored_texts::{self, FailureKind};
-use handfast_wire::{self as wire, BranchKind, BranchView, CallView, TransactionView};
+use handfast_wire::{self as wire, BranchKind, BranchView, CallView, Transaction};
 
 use crate::model::{
     checks::described_responses,
@@ -146,7 +146,7 @@ pub(super) fn bare(name: &str, resource: &str, id: String, state: BranchState) -
 }
 
 /// Adds the calls that each branch makes to its service or database.
-pub(crate) fn add_calls(view: &mut TransactionView, plan: &Plan) {
+pub(crate) fn add_calls(view: &mut Transaction, plan: &Plan) {
     for (at, branch) in view.branches.iter_mut().enumerate().filter(|(_, branch)| !branch.wait) {
         branch.calls = calls(plan, at);
     }

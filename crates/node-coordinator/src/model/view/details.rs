@@ -18,7 +18,7 @@ use crate::model::{attempts::CallKind, functions::is_in_workers};
 /// Most steps in one line of a list.
 const STEPS_MAX: usize = 4;
 
-pub(crate) fn add_details(view: &mut wire::TransactionView, known: &Known, live: &Live) {
+pub(crate) fn add_details(view: &mut wire::Transaction, known: &Known, live: &Live) {
     let restart = known.plan.as_ref().and_then(|plan| plan.terms.restart.as_ref());
     view.labels.extend(known.labels().iter().cloned());
     view.step_failures = failures(known, live);

@@ -5,12 +5,12 @@
 
 use handfast_core::transaction::Index;
 use handfast_wire::{
-    BranchKind, BranchState, BranchView, DryStep, DryWhen, Outcome, State, TransactionView, When,
+    BranchKind, BranchState, BranchView, DryStep, DryWhen, Outcome, State, Transaction, When,
 };
 
 /// The steps that follow those of the branches in `now`. `transaction` must contain the calls of
 /// its branches.
-pub(crate) fn later(transaction: &TransactionView, now: &[Index]) -> Vec<DryStep> {
+pub(crate) fn later(transaction: &Transaction, now: &[Index]) -> Vec<DryStep> {
     let is_now = |at: usize| now.iter().any(|branch| usize::from(*branch) == at);
     let all = || transaction.branches.iter().enumerate();
     let others = || all().filter(|(at, _)| !is_now(*at)).map(|(_, branch)| branch);
@@ -35,7 +35,7 @@ pub(crate) fn later(transaction: &TransactionView, now: &[Index]) -> Vec<DryStep
 
 /// The decision, with the branches that come before it, and what it waits for.
 fn decision<'b>(
-    transaction: &TransactionView,
+    transaction: &Transaction,
     others: impl Iterator<Item = &'b BranchView>,
 ) -> DryStep {
     let is_before = |branch: &&BranchView| branch.kind != BranchKind::Deliver;

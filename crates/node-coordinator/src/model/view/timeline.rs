@@ -33,7 +33,7 @@ use crate::model::{
 const OUTPUT_CHARS_MAX: usize = 256;
 
 /// Adds the records. `view` must already contain the branches, with their calls.
-pub(crate) fn add_timeline(view: &mut wire::TransactionView, entries: &[Entry]) {
+pub(crate) fn add_timeline(view: &mut wire::Transaction, entries: &[Entry]) {
     let mut item_lines = items::ItemLines::default();
     for entry in entries {
         let Ok(record) = serde_json::from_str::<Record>(&entry.body) else { continue };
@@ -79,7 +79,7 @@ pub(crate) fn add_timeline(view: &mut wire::TransactionView, entries: &[Entry]) 
     }
 }
 
-fn has_only_list(view: &wire::TransactionView, at: Index) -> bool {
+fn has_only_list(view: &wire::Transaction, at: Index) -> bool {
     view.branches.get(usize::from(at)).is_some_and(|branch| {
         let has_condition = branch.only_if.is_some() || branch.require.is_some();
         branch.for_each.is_some() && !has_condition && branch.kind != BranchKind::Deliver
@@ -124,7 +124,7 @@ impl Line {
     }
 
     /// A line with the state of all branches.
-    fn all(what: &'static str, view: &wire::TransactionView, case: &Case) -> Self {
+    fn all(what: &'static str, view: &wire::Transaction, case: &Case) -> Self {
         Self::of(what, None, fates(view, case, None))
     }
 
@@ -153,7 +153,7 @@ impl Line {
 }
 
 /// What the timeline would show of a record.
-pub(crate) fn dry_record(view: &wire::TransactionView, record: Record) -> wire::DryRecord {
+pub(crate) fn dry_record(view: &wire::Transaction, record: Record) -> wire::DryRecord {
     let Line { what, branch, detail, .. } = line_of_record(view, record);
     wire::DryRecord { what: what.into(), branch, detail: detail.trim().into() }
 }
@@ -172,7 +172,7 @@ fn found(committed: bool) -> &'static str {
 /// The detail if the caller's service confirmed the commit.
 const ASKED_BACK: &str = "its caller sent no commit or abort; its local transaction has committed";
 
-fn line_of_record(view: &wire::TransactionView, record: Record) -> Line {
+fn line_of_record(view: &wire::Transaction, record: Record) -> Line {
     let name = |at: Index| view.branches.get(usize::from(at)).map(|branch| branch.name.clone());
     let is_wait = |at: Index| view.branches.get(usize::from(at)).is_some_and(|it| it.wait);
     match record {
@@ -258,14 +258,14 @@ fn restarted(next_gid: &str, reason: &str) -> Line {
 }
 
 /// What it means that the first call of a branch has succeeded, and that call.
-fn done(view: &wire::TransactionView, branch: Index) -> (&'static str, CallKind) {
+fn done(view: &wire::Transaction, branch: Index) -> (&'static str, CallKind) {
     let reserves = view.branches.get(usize::from(branch)).is_some_and(is_reservation);
     if reserves { ("voted yes", CallKind::Try) } else { ("done", CallKind::Do) }
 }
 
 /// The line of a branch, whose rules say what a record means.
 fn line_by_rules(
-    view: &wire::TransactionView,
+    view: &wire::Transaction,
     at: Index,
     describe: impl FnOnce(&wire::BranchView) -> waits::KindAndDetail,
 ) -> Line {
@@ -274,13 +274,13 @@ fn line_by_rules(
     Line::of(what, branch.map(|branch| branch.name.clone()), detail)
 }
 
-fn added(view: &wire::TransactionView, Branch { name, resource, planned }: Branch) -> Line {
+fn added(view: &wire::Transaction, Branch { name, resource, planned }: Branch) -> Line {
     let place = describe_branch(view, &planned, "", resource.is_empty());
     let at = if resource.is_empty() { resource } else { format!(" at {resource}") };
     Line::of("added", Some(name), place + &at)
 }
 
-fn decided(view: &wire::TransactionView, decision: &Decision, case: Option<&Case>) -> Line {
+fn decided(view: &wire::Transaction, decision: &Decision, case: Option<&Case>) -> Line {
     let all = case.map(|case| fates(view, case, reason_of_abort(decision))).unwrap_or_default();
     match decision {
         Decision::Commit => Line::of("decided to commit", None, with_decider(case, all)),
@@ -295,7 +295,7 @@ fn decided(view: &wire::TransactionView, decision: &Decision, case: Option<&Case
 /// Lines for calls before the decision that have no record of their own: votes of branches that
 /// prepare, and steps that are not done.
 fn unrecorded_call_lines(
-    view: &wire::TransactionView,
+    view: &wire::Transaction,
     case: &Case,
     reason: Option<&Reason>,
 ) -> Vec<Line> {
@@ -324,13 +324,13 @@ fn first_call(branch: &wire::BranchView) -> CallKind {
 }
 
 /// The state of all branches at the decision, as text.
-fn fates(view: &wire::TransactionView, case: &Case, reason: Option<&Reason>) -> String {
+fn fates(view: &wire::Transaction, case: &Case, reason: Option<&Reason>) -> String {
     let each = results(view, case, reason).map(|(name, fate)| format!("{name} {fate}"));
     each.collect::<Vec<_>>().join(", ")
 }
 
 fn results<'a>(
-    view: &'a wire::TransactionView,
+    view: &'a wire::Transaction,
     case: &'a Case,
     reason: Option<&'a Reason>,
 ) -> impl Iterator<Item = (&'a str, &'static str)> {
@@ -386,7 +386,7 @@ fn is_reservation(branch: &wire::BranchView) -> bool {
 }
 
 /// How a branch has applied the decision.
-fn applied(view: &wire::TransactionView, at: Index) -> (&'static str, CallKind) {
+fn applied(view: &wire::Transaction, at: Index) -> (&'static str, CallKind) {
     let branch = view.branches.get(usize::from(at));
     let kind = branch.map(|branch| branch.kind);
     let is_reserved = branch.is_some_and(is_reservation);
@@ -402,7 +402,7 @@ fn applied(view: &wire::TransactionView, at: Index) -> (&'static str, CallKind) 
 }
 
 /// Adds the calls that only this process remembers.
-pub(crate) fn add_attempts(view: &mut wire::TransactionView, attempts: &[Attempt]) {
+pub(crate) fn add_attempts(view: &mut wire::Transaction, attempts: &[Attempt]) {
     let records = std::mem::take(&mut view.timeline);
     let asked = attempts.iter().map(|attempt| attempt_line(view, attempt)).collect();
     view.timeline = merged(records, asked);
@@ -433,7 +433,7 @@ fn with_steps_back(
     })
 }
 
-fn attempt_line(view: &wire::TransactionView, attempt: &Attempt) -> wire::TimelineEntry {
+fn attempt_line(view: &wire::Transaction, attempt: &Attempt) -> wire::TimelineEntry {
     // Asking back belongs to no branch.
     let branch = view.branches.get(usize::from(attempt.branch));
     let branch = branch.filter(|_| attempt.call != CallKind::Ask);
@@ -464,7 +464,7 @@ fn attempt_line(view: &wire::TransactionView, attempt: &Attempt) -> wire::Timeli
 /// The line for an operator's declaration. A branch that prepares was found committed or aborted;
 /// any other is done or undone.
 fn resolved(
-    view: &wire::TransactionView,
+    view: &wire::Transaction,
     at: Index,
     committed: bool,
     reason: String,

@@ -11,7 +11,7 @@ use handfast_core::{
 };
 use handfast_node_base::template::{self, Strictness, TemplateError};
 use handfast_participants::service::{idempotency_key, item_id, uuid_key};
-use handfast_wire::{BranchState, BranchView, SentCall, TransactionView};
+use handfast_wire::{BranchState, BranchView, SentCall, Transaction};
 
 use super::branch::{each_call, line, output, verb_word};
 use crate::model::{filling, items};
@@ -20,7 +20,7 @@ use crate::model::{filling, items};
 const BODIES_BYTES_MAX: usize = 4 << 20;
 
 /// Adds the values to a view that has its calls.
-pub(crate) fn add_values(view: &mut TransactionView, known: &Known, live: &Live) {
+pub(crate) fn add_values(view: &mut Transaction, known: &Known, live: &Live) {
     let Some(plan) = known.plan.as_ref().filter(|_| !known.is_erased()) else { return };
     view.input = serde_json::from_str(&plan.terms.input).ok();
     let mut bytes = 0;

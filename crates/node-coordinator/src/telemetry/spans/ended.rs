@@ -60,7 +60,7 @@ struct RecordedBranch {
 }
 
 impl EndedTransaction {
-    pub(super) fn new(traced: Arc<RunTrace>, known: &Known, view: wire::TransactionView) -> Self {
+    pub(super) fn new(traced: Arc<RunTrace>, known: &Known, view: wire::Transaction) -> Self {
         let planned = |at: usize| known.plan.as_deref()?.branches.get(at);
         let branch = |(at, view): (usize, &wire::BranchView)| EndedBranch {
             kind: view.kind,

@@ -22,7 +22,7 @@ const LINES_MAX: usize = 500;
 const LINES: usize = 50;
 
 /// Whether a filter asks for what only the table of troubles knows.
-pub(crate) fn is_selected_here(filter: &wire::TransactionFilter) -> bool {
+pub(crate) fn is_selected_here(filter: &wire::ListFilter) -> bool {
     filter.error.is_some() || filter.state.as_deref() == Some("retrying")
 }
 
@@ -31,13 +31,13 @@ pub(crate) type SelectedRuns = Vec<(RunId, String)>;
 
 pub(crate) struct TroubleFilter {
     /// The caller's filter, with its `error` reduced to a pattern.
-    filter: wire::TransactionFilter,
+    filter: wire::ListFilter,
     after: Option<RunId>,
     pub(crate) limit: usize,
 }
 
 impl TroubleFilter {
-    pub(crate) fn new(mut filter: wire::TransactionFilter) -> Result<Self, Rejected> {
+    pub(crate) fn new(mut filter: wire::ListFilter) -> Result<Self, Rejected> {
         let wrong = |why: String| Rejected::WrongState(why);
         if filter.error.as_ref().is_some_and(|error| error.trim().is_empty()) {
             return Err(wrong("`error` is empty: give an answer, or leave it out".into()));
@@ -52,7 +52,7 @@ impl TroubleFilter {
     }
 
     fn fits(&self, signature: &FailureSignature) -> bool {
-        let wire::TransactionFilter { state, resource, saga, error, .. } = &self.filter;
+        let wire::ListFilter { state, resource, saga, error, .. } = &self.filter;
         let fits = |trouble: &Trouble| {
             let state_fits = match state.as_deref() {
                 None | Some("open") => true,

@@ -168,10 +168,12 @@ impl Flows {
         let data = data.map_or(Ok(Value::Null), |data| exact(data.text()));
         let mut input = action.values(data.map_err(|why| format!("the start event: {why}"))?);
         let begun = if let Some(saga) = &action.on_overdue.run {
-            let mut request = wire::RunRequest::default();
-            request.gid = Some(gid);
-            request.input = Some(input);
-            request.wait = Some(Wait::None);
+            let request = wire::RunSaga {
+                gid: Some(gid),
+                input: Some(input),
+                wait: Some(Wait::None),
+                ..Default::default()
+            };
             let origin = StartOrigin::Message(Caused {
                 correlationid: Some(action.correlationid.clone()),
                 causationid: Some(action.causationid.clone()),
@@ -180,10 +182,12 @@ impl Flows {
             self.0.sagas.start(Start { origin, ..Start::new(saga, request) }, &Unlimited).await
         } else {
             input["causationid"] = action.causationid.as_str().into();
-            let mut request = wire::TransactionRequest::default();
-            request.gid = Some(gid);
-            request.input = Some(input);
-            request.wait = Some(Wait::None);
+            let mut request = wire::BeginTransaction {
+                gid: Some(gid),
+                input: Some(input),
+                wait: Some(Wait::None),
+                ..Default::default()
+            };
             request.branches.extend(delivery(&action.on_overdue));
             self.0.transactions.unscoped().begin(request, &Trace::default(), &Unlimited).await
         };

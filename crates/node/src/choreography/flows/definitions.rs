@@ -102,10 +102,7 @@ impl Flows {
             return Ok(());
         };
         let (name, branches) = (name.into(), vec![branch]);
-        let mut saga = wire::Definition::default();
-        saga.name = name;
-        saga.version = 1;
-        saga.branches = branches;
+        let saga = wire::SagaDefinition { name, version: 1, branches, ..Default::default() };
         self.0.transactions.rules().check_definition(&saga).map_err(|problem| {
             let wire::Problem { detail, cure, .. } = problem.wire();
             Problem::new(&codes::BAD_FLOW, format!("`on_overdue`: {detail}")).cure(cure)

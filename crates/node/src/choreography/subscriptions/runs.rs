@@ -9,7 +9,7 @@ use handfast_node_base::{
 };
 use handfast_node_coordinator::next_try::TryStarter::Subscription;
 use handfast_node_features::events::EVENTS;
-use handfast_wire::{self as wire, AcknowledgementStatus};
+use handfast_wire::{self as wire, ReceiptStatus};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
@@ -69,7 +69,7 @@ impl Subscriber {
         } else if is_given || runs.may_have_later_try().await? {
             runs.go_to_known((1..=TRIES_MAX).collect()).await?;
         }
-        let check = |run: &wire::TransactionView, is_new: bool| {
+        let check = |run: &wire::Transaction, is_new: bool| {
             // An event whose `metadata` is no object names no cause, but its id has the branch's.
             for branch in run.branches.iter().filter(|it| is_new && it.resource == EVENTS) {
                 self.groups.note_run(&branch.id, saga, &message.id);
@@ -124,9 +124,11 @@ impl Subscriber {
         input: &Value,
         message: &Message,
     ) -> Result<(), Problem> {
-        let mut request = wire::RunRequest::default();
-        request.gid = Some(gid.into());
-        request.input = Some(input.clone());
+        let request = wire::RunSaga {
+            gid: Some(gid.into()),
+            input: Some(input.clone()),
+            ..Default::default()
+        };
         // A message without a correlation is the first of its matter.
         let correlationid = message.correlationid.clone().or_else(|| Some(message.id.clone()));
         let causationid = Some(message.id.clone());
@@ -171,12 +173,7 @@ impl Subscriber {
             let gid = runs.gid();
             let signal = wire::SendSignal { name: name.into(), data: message.data.clone() };
             let problem = match self.transactions.unscoped().signal(&gid, signal, &by).await {
-                Ok(it)
-                    if matches!(
-                        it.status,
-                        AcknowledgementStatus::Repeated | AcknowledgementStatus::Ignored
-                    ) =>
-                {
+                Ok(it) if matches!(it.status, ReceiptStatus::Repeated | ReceiptStatus::Ignored) => {
                     return Ok(Handled::Repeated);
                 }
                 Ok(_) => return Ok(Handled::Done),
@@ -225,7 +222,7 @@ fn waits(runs: &RetriedRuns<'_>, obstacle: Obstacle) -> NotHandled {
 
 /// The version may differ: a message can come again after a new one was applied. An erased run has
 /// no input to compare.
-fn is_run_of(run: &wire::TransactionView, saga: &str, input: &Value, sagas: &Definitions) -> bool {
+fn is_run_of(run: &wire::Transaction, saga: &str, input: &Value, sagas: &Definitions) -> bool {
     let Some((name, version)) = run.saga.as_ref().and_then(|it| it.split_once('@')) else {
         return false;
     };

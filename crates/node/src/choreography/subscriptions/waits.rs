@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, convert::Infallible, fmt, time::Duration};
 
 use handfast_node_base::problem::{Problem, codes};
-use handfast_wire::{BranchState, State, TransactionView, WaitingFor};
+use handfast_wire::{BranchState, State, Transaction, WaitingFor};
 use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
@@ -34,7 +34,7 @@ pub(super) enum Obstacle {
 
 impl Obstacle {
     /// `None` if the run has ended, or only waits for a signal or a time, which may take months.
-    pub fn of(run: &TransactionView) -> Option<Self> {
+    pub fn of(run: &Transaction) -> Option<Self> {
         let works = |state| matches!(state, BranchState::Working | BranchState::InDoubt);
         let rests = !run.waiting.is_empty()
             && run.waiting.iter().all(|wait| wait.what != WaitingFor::Reply)

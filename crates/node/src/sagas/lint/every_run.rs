@@ -12,7 +12,7 @@ use handfast_saga::{
 };
 use handfast_schema::Types;
 use handfast_wire::{
-    Branch, Definition, SagaFinding, TransactionRequest,
+    BeginTransaction, Branch, SagaDefinition, SagaFinding,
     template::{Name, constant},
 };
 use serde_json::Value;
@@ -23,7 +23,7 @@ const JSON_TYPES: [&str; 6] = ["null", "boolean", "number", "string", "array", "
 
 /// Checks a definition that has passed `validate`, and `check_definition` of these rules.
 pub(in crate::sagas) fn check_runs_can_begin(
-    definition: &Definition,
+    definition: &SagaDefinition,
     rules: &Rules,
     now_ms: u64,
 ) -> Result<(), Vec<SagaFinding>> {
@@ -50,7 +50,7 @@ pub(in crate::sagas) fn check_runs_can_begin(
 }
 
 /// The request of a run that skips each branch whose checks need the input or the gid.
-fn trial_run(expanded: &Definition) -> Result<TransactionRequest, Vec<SagaFinding>> {
+fn trial_run(expanded: &SagaDefinition) -> Result<BeginTransaction, Vec<SagaFinding>> {
     let mut trial = expanded.clone();
     trial.input = None;
     trial.locks = expanded.locks.iter().map(|lock| shortest_lock_name(lock)).collect();
@@ -58,7 +58,7 @@ fn trial_run(expanded: &Definition) -> Result<TransactionRequest, Vec<SagaFindin
         branch.only_if = Some("false".into());
     }
     let schema = Schema::compile_stored(&trial).map_err(|error| vec![error])?;
-    let mut run = handfast_saga::definition::begin(&trial, &schema, Some("0".into()), None)?;
+    let mut run = handfast_saga::begin(&trial, &schema, Some("0".into()), None)?;
     // Names are filled in even if their branch is skipped, and an absent value makes them empty.
     for (filled, written) in run.branches.iter_mut().zip(&expanded.branches) {
         if uses_start_values(written) {

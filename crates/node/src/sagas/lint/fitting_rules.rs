@@ -14,7 +14,7 @@ use handfast_node_base::{
 use handfast_node_coordinator::checks::Rules;
 use handfast_node_features::events::EVENTS;
 use handfast_saga::messages_of;
-use handfast_wire::{Branch, BranchKind, Definition, SagaFinding, fence::Dialect};
+use handfast_wire::{Branch, BranchKind, SagaDefinition, SagaFinding, fence::Dialect};
 
 use super::finding;
 
@@ -77,7 +77,7 @@ impl ResourceKind {
 }
 
 /// The rules that fit a definition, or an error for each part of it that no node takes.
-pub(super) fn of(definition: &Definition) -> Result<Rules, Vec<SagaFinding>> {
+pub(super) fn of(definition: &SagaDefinition) -> Result<Rules, Vec<SagaFinding>> {
     let expanded = handfast_saga::expanded(definition).map_err(|fault| vec![fault.into()])?;
     let mut rules = with_highest_limits();
     let mut errors = Vec::from_iter(check_without_branches(&rules, &expanded).err().map(finding));
@@ -106,7 +106,7 @@ pub(super) fn of(definition: &Definition) -> Result<Rules, Vec<SagaFinding>> {
 }
 
 /// Checks the saga's own fields. A node reports only the first error, and needs some branch.
-fn check_without_branches(rules: &Rules, definition: &Definition) -> Result<(), Problem> {
+fn check_without_branches(rules: &Rules, definition: &SagaDefinition) -> Result<(), Problem> {
     let wait = Branch {
         name: "wait".into(),
         kind: Some(BranchKind::Step),
@@ -133,7 +133,7 @@ fn check_at(rules: &Rules, branch: &Branch, kind: ResourceKind) -> Result<(), Pr
     }
     let mut rules = rules.clone();
     kind.add_to(&mut rules, name);
-    let mut alone = Definition::default();
+    let mut alone = SagaDefinition::default();
     alone.branches.push(branch.clone());
     rules.check_definition(&alone)
 }

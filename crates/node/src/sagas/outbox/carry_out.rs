@@ -149,8 +149,7 @@ impl Definitions {
         turn: Option<&Arc<RowTurn>>,
     ) -> Result<(), Problem> {
         let scope = origin.scope();
-        let mut request = wire::RunRequest::default();
-        request.gid = Some(gid.into());
+        let mut request = wire::RunSaga { gid: Some(gid.into()), ..Default::default() };
         if let Some(input) = row.input {
             handfast_saga::digits::set_input(&mut request, input.text())
                 .map_err(|why| Problem::new(&codes::BAD_INPUT, format!("`input`: {why}")))?;
@@ -182,7 +181,7 @@ impl Definitions {
         let signal = wire::SendSignal { name: row.name, data };
         let sent = (&signal, origin.written_at_ms);
         let scope = origin.scope();
-        let api = self.transactions.api_within(&scope);
+        let api = self.transactions.within(&scope);
         let cause = match api.signal_sent_at(&row.gid, sent, &sender(origin)).await {
             Ok(receipt) if receipt.unused_as.is_some() => return Ok(Some(WithoutEffect::Unused)),
             Ok(receipt) if receipt.differs => return Ok(Some(WithoutEffect::Dropped)),
@@ -208,7 +207,7 @@ impl Definitions {
         mut row: outbox::Cancel,
     ) -> Result<RowResult, Problem> {
         let scope = origin.scope();
-        let api = self.transactions.api_within(&scope);
+        let api = self.transactions.within(&scope);
         let mut reason = row.reason.clone().unwrap_or_default();
         reason.truncate(reason.floor_char_boundary(wire::limits::REASON_BYTES_MAX));
         let abort = OperatorCommand::Abort(wire::Because { reason: reason.clone() });

@@ -47,28 +47,30 @@ impl Definitions {
         delivery.call.iter_mut().for_each(escape_call);
         delivery.message.iter_mut().for_each(escape_message);
         delivery.until.iter_mut().for_each(escape_text);
-        let mut wanted = wire::TransactionRequest::default();
-        wanted.gid = Some(origin.gid_or_own(delivery.gid.as_ref()));
-        wanted.labels = handfast_saga::labels::checked(delivery.labels)
-            .map_err(|detail| Problem::new(&codes::BAD_LABEL, detail))?;
-        wanted.branches = vec![wire::Branch {
-            name: BRANCH.into(),
-            resource: delivery.resource,
-            kind: Some(wire::BranchKind::Deliver),
-            act: delivery.call,
-            message: delivery.message,
-            order_key: delivery.order_key,
-            delay_ms: Some(delay_ms).filter(|ms| *ms > 0),
-            until: delivery.until,
-            retry: delivery.retry,
-            responses: delivery.responses,
-            ..wire::Branch::default()
-        }];
-        // The row has `do` and `message` as a branch has them.
-        wanted.written = handfast_saga::digits::written(&format!(r#"{{"branches":[{text}]}}"#));
+        let wanted = wire::BeginTransaction {
+            gid: Some(origin.gid_or_own(delivery.gid.as_ref())),
+            labels: handfast_saga::labels::checked(delivery.labels)
+                .map_err(|detail| Problem::new(&codes::BAD_LABEL, detail))?,
+            branches: vec![wire::Branch {
+                name: BRANCH.into(),
+                resource: delivery.resource,
+                kind: Some(wire::BranchKind::Deliver),
+                act: delivery.call,
+                message: delivery.message,
+                order_key: delivery.order_key,
+                delay_ms: Some(delay_ms).filter(|ms| *ms > 0),
+                until: delivery.until,
+                retry: delivery.retry,
+                responses: delivery.responses,
+                ..wire::Branch::default()
+            }],
+            // The row has `do` and `message` as a branch has them.
+            written: handfast_saga::digits::written(&format!(r#"{{"branches":[{text}]}}"#)),
+            ..Default::default()
+        };
         let scope = origin.scope();
         scope.check_request(&wanted)?;
-        let api = self.transactions.api_within(&scope);
+        let api = self.transactions.within(&scope);
         // A client does not know this setting, so it could not refuse the row before its commit.
         let rules = self.transactions.rules();
         let with_long_texts = (text.len() > rules.limits.text_bytes_max).then(|| {

@@ -119,21 +119,23 @@ impl Definitions {
             }
             _ => (None, RETRY_PAUSE_MS_MAX),
         };
-        let mut wanted = wire::TransactionRequest::default();
-        wanted.gid = Some(row.gid.clone());
-        wanted.branches = vec![wire::Branch {
-            name: "request".into(),
-            resource: SAGAS.into(),
-            kind: Some(wire::BranchKind::Deliver),
-            act: Some(call),
-            retry: Some(wire::Retry {
-                within_ms: Some(STUCK_AFTER_MS),
-                cap_ms: Some(cap_ms),
-                ..Default::default()
-            }),
-            order_key: order_key.map(|digest| format!("@outbox:{digest}")),
-            ..wire::Branch::default()
-        }];
+        let mut wanted = wire::BeginTransaction {
+            gid: Some(row.gid.clone()),
+            branches: vec![wire::Branch {
+                name: "request".into(),
+                resource: SAGAS.into(),
+                kind: Some(wire::BranchKind::Deliver),
+                act: Some(call),
+                retry: Some(wire::Retry {
+                    within_ms: Some(STUCK_AFTER_MS),
+                    cap_ms: Some(cap_ms),
+                    ..Default::default()
+                }),
+                order_key: order_key.map(|digest| format!("@outbox:{digest}")),
+                ..wire::Branch::default()
+            }],
+            ..Default::default()
+        };
         // Support finds the row by the labels that its run would have had.
         let given = match request {
             Some(Request::Start(start)) => start.labels,

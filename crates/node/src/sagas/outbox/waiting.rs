@@ -187,12 +187,16 @@ impl Definitions {
         &self,
         labels: Vec<String>,
         limit: usize,
-    ) -> Result<Vec<wire::ListedTransaction>, Problem> {
-        let mut filter = wire::TransactionFilter::default();
-        filter.state = Some("open".into());
-        filter.label = labels;
-        filter.limit =
-            limit.min(self.transactions.rules().limits.list_limit_max as usize).try_into().ok();
+    ) -> Result<Vec<wire::TransactionLine>, Problem> {
+        let mut filter = wire::ListFilter {
+            state: Some("open".into()),
+            label: labels,
+            limit: limit
+                .min(self.transactions.rules().limits.list_limit_max as usize)
+                .try_into()
+                .ok(),
+            ..Default::default()
+        };
         let mut lines = Vec::new();
         loop {
             let page = match self.transactions.unscoped().list(filter.clone()).await {

@@ -109,8 +109,7 @@ impl Definitions {
 impl Start {
     /// The start of the try that follows the aborted run `gid`.
     pub(super) fn of_restart(gid: &str, known: &Known, next: &NextTry) -> Result<Self, Problem> {
-        let mut request = wire::RunRequest::default();
-        request.gid = Some(next.gid.clone());
+        let mut request = wire::RunSaga { gid: Some(next.gid.clone()), ..Default::default() };
         let plan = known.plan.as_ref().ok_or(Rejected::Damaged)?;
         handfast_saga::digits::set_input(&mut request, &plan.terms.input)
             .map_err(|_| Rejected::Damaged)?;

@@ -21,7 +21,7 @@ impl Definitions {
     #[doc(hidden)]
     pub async fn restart_all(
         &self,
-        wanted: wire::BulkRestartRequest,
+        wanted: wire::BulkRestart,
         by: &str,
     ) -> Result<wire::BulkRestarted, Problem> {
         self.transactions.check_active().await?;
@@ -47,7 +47,7 @@ impl Definitions {
             anyway: false,
             again: wanted.again,
         };
-        let transactions = self.transactions.api_within(&self.scope);
+        let transactions = self.transactions.within(&self.scope);
         let page = transactions.list_aborted(wanted.filter).await?;
         let mut all = wire::BulkRestarted::default();
         all.done.dry_run = command.dry_run;

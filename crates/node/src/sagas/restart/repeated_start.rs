@@ -29,7 +29,7 @@ pub(crate) struct WantedResponse {
 }
 
 impl WantedResponse {
-    pub(crate) fn of(wanted: &wire::RunRequest) -> Self {
+    pub(crate) fn of(wanted: &wire::RunSaga) -> Self {
         Self {
             waits: wanted.wait != Some(wire::Wait::None),
             is_after_apply: wanted.ack == Some(wire::AckWhen::Applied),
@@ -42,8 +42,8 @@ impl StartAtHolder<'_> {
     /// Such a start begins nothing, because the log may forget its gid at any moment.
     pub(crate) async fn repeat_of_restarted(
         &self,
-        wanted: &wire::RunRequest,
-    ) -> Result<Option<wire::TransactionView>, Problem> {
+        wanted: &wire::RunSaga,
+    ) -> Result<Option<wire::Transaction>, Problem> {
         let api = self.definitions.transactions.coordinator().api();
         let is_valid = |gid: &&str| handfast_core::id::check_name(gid).is_ok();
         let Some(gid) = wanted.gid.as_deref().filter(is_valid) else { return Ok(None) };
@@ -67,7 +67,7 @@ impl StartAtHolder<'_> {
         is_same: bool,
         gid: &str,
         response: WantedResponse,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         if !is_same {
             return Err(Problem::from(Rejected::OtherContent).differs(vec!["content".into()]));
         }
@@ -77,9 +77,9 @@ impl StartAtHolder<'_> {
     /// An abort is the response only if the run has not been restarted.
     pub(crate) async fn unless_restarted(
         &self,
-        aborted: wire::TransactionView,
+        aborted: wire::Transaction,
         response: WantedResponse,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let gid = &aborted.gid;
         let api = self.definitions.transactions.coordinator().api();
         let newest = api.newest_try(gid).await.map_err(|it| self.unknown(gid, it.into()))?;
@@ -101,7 +101,7 @@ impl StartAtHolder<'_> {
         &self,
         requested: &str,
         response: WantedResponse,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let transactions = &self.definitions.transactions;
         let api = transactions.coordinator().api();
         let wait_ms = if response.waits { transactions.rules().limits.wait_ms_max } else { 0 };
@@ -110,7 +110,7 @@ impl StartAtHolder<'_> {
         let mut backoff = Backoff::new();
         let mut gid = requested.to_owned();
         loop {
-            let scoped = transactions.api_within(&self.definitions.scope);
+            let scoped = transactions.within(&self.definitions.scope);
             let shown = Box::pin(scoped.show_at_holder(&gid)).await;
             // This follows the look, so that an abort is not reported after its restart.
             let newest = api.newest_try(&gid).await?.ok_or(Rejected::NoSuchTransaction)?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use handfast_core::transaction::{Index, ItemIndex};
 use handfast_node_base::config::spelling::nearest;
-use handfast_wire::{Branch, Definition, duration_ms};
+use handfast_wire::{Branch, SagaDefinition, duration_ms};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -129,7 +129,10 @@ pub(super) struct Script {
 }
 
 impl Script {
-    pub(super) fn of(scenario: &DetailedScenario, definition: &Definition) -> Result<Self, String> {
+    pub(super) fn of(
+        scenario: &DetailedScenario,
+        definition: &SagaDefinition,
+    ) -> Result<Self, String> {
         let (branches, mut script) = (&definition.branches, Self::default());
         for (name, given) in &scenario.basic.results {
             script.add_result(branches, name, given)?;

@@ -22,7 +22,7 @@ use crate::sagas::{Caused, Definitions};
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RunSaga {
     name: String,
-    wanted: wire::RunRequest,
+    wanted: wire::RunSaga,
     caused: Caused,
     trace: Trace,
     scope: Scope,

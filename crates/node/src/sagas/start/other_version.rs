@@ -20,7 +20,7 @@ impl Definitions {
     pub(super) async fn version_of_repeated_run(
         &self,
         start: &Start,
-        request: &wire::RunRequest,
+        request: &wire::RunSaga,
     ) -> Result<Option<u32>, Problem> {
         let StartOrigin::Commit(terms) = &start.origin else { return Ok(None) };
         let is_valid = |gid: &&str| handfast_core::id::check_name(gid).is_ok();

@@ -29,10 +29,10 @@ impl StartAtHolder<'_> {
     /// Checks the request, and turns it into the transaction that runs its version.
     pub(super) async fn plan(
         &self,
-        request: wire::RunRequest,
+        request: wire::RunSaga,
         is_older: bool,
     ) -> Result<Begin, Problem> {
-        let wire::RunRequest { mut gid, input, version, wait, ack, labels, written, .. } = request;
+        let wire::RunSaga { mut gid, input, version, wait, ack, labels, written, .. } = request;
         let Self { definitions, start, permit, .. } = *self;
         let name = &start.saga;
         let saga = match definitions.find(name, version) {
@@ -103,8 +103,8 @@ impl StartAtHolder<'_> {
     /// gets those of the aborted run instead.
     fn labels_of(
         &self,
-        definition: &wire::Definition,
-        run: &wire::TransactionRequest,
+        definition: &wire::SagaDefinition,
+        run: &wire::BeginTransaction,
         given: wire::Labels,
     ) -> Result<wire::Labels, Problem> {
         let is_restart = matches!(self.start.origin, StartOrigin::Restart(_));
@@ -117,7 +117,7 @@ impl StartAtHolder<'_> {
 
     /// Adds what is no part of the fingerprint, so that a repeat finds the run whoever sends it.
     fn add_context(&self, saga: &StoredVersion, begin: &mut Begin) {
-        let wire::Definition { name, version, defaults, .. } = &saga.saga.definition;
+        let wire::SagaDefinition { name, version, defaults, .. } = &saga.saga.definition;
         if let Some(terms) = &mut begin.terms {
             terms.saga = Some(format!("{name}@{version}"));
             terms.has_starter = matches!(self.start.origin, StartOrigin::Message(_));
@@ -155,14 +155,14 @@ impl StartAtHolder<'_> {
         terms.restart = Some(Box::new(RestartOf { gid: gid.clone(), first_gid }));
         terms.labels = known.labels().to_vec();
         terms.parent = known.plan.as_ref().and_then(|plan| plan.terms.parent.clone());
-        let transactions = self.definitions.transactions.api_within(&self.start.scope);
+        let transactions = self.definitions.transactions.within(&self.start.scope);
         transactions.fix_starts_of_try(begin, known).await
     }
 }
 
 fn queue_key_of(
-    definition: &wire::Definition,
-    run: &wire::TransactionRequest,
+    definition: &wire::SagaDefinition,
+    run: &wire::BeginTransaction,
 ) -> Result<Option<Box<str>>, Problem> {
     let (Some(input), Some(gid)) = (&run.input, &run.gid) else { return Ok(None) };
     let key = handfast_saga::queues::key_of_run(definition, input, gid);

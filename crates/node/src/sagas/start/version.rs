@@ -25,8 +25,8 @@ impl StartAtHolder<'_> {
     /// Begins the run, or finds the run that the request repeats, in whichever version that is.
     pub(in crate::sagas) async fn begin_or_repeat(
         &self,
-        mut request: wire::RunRequest,
-    ) -> Result<wire::TransactionView, Problem> {
+        mut request: wire::RunSaga,
+    ) -> Result<wire::Transaction, Problem> {
         let sagas = &self.definitions.sagas;
         let name = &self.start.saga;
         let versions = sagas.line(name).map(|line| line.versions).unwrap_or_default();
@@ -77,7 +77,7 @@ impl StartAtHolder<'_> {
     /// The version of the run that this request may repeat.
     async fn first_version(
         &self,
-        request: &wire::RunRequest,
+        request: &wire::RunSaga,
     ) -> Result<Option<ChosenVersion>, Problem> {
         let Some(gid) = &request.gid else { return Ok(None) };
         let run = self.definitions.transactions.coordinator().api().saga_of(gid).await?;
@@ -93,9 +93,9 @@ impl StartAtHolder<'_> {
     /// Plans the run in the request's version, and hands it to the coordinator.
     async fn begin_version(
         &self,
-        request: wire::RunRequest,
+        request: wire::RunSaga,
         is_older: bool,
-    ) -> Result<wire::TransactionView, Problem> {
+    ) -> Result<wire::Transaction, Problem> {
         let response = WantedResponse::of(&request);
         let mut delay_ms =
             handfast_saga::queues::delay_ms(request.delay.as_deref(), request.delay_ms)
@@ -108,7 +108,7 @@ impl StartAtHolder<'_> {
         let depth =
             if let StartOrigin::Commit(terms) = &self.start.origin { terms.depth } else { 0 };
         let transactions = &self.definitions.transactions;
-        transactions.api_within(&self.start.scope).pin_started_versions(&mut begin, depth).await?;
+        transactions.within(&self.start.scope).pin_started_versions(&mut begin, depth).await?;
         let api = transactions.coordinator().api();
         if begin.terms.as_ref().is_some_and(|terms| terms.parent.is_some()) {
             Box::pin(api.admit_child(&mut begin, &self.start.saga)).await?;

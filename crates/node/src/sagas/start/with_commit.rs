@@ -171,8 +171,7 @@ impl Definitions {
 impl Start {
     /// The start that a transaction delivers, with the rights of the caller that has added it.
     fn of_commit(start: &SagaStart, trace: Trace) -> Result<Self, Problem> {
-        let mut request = wire::RunRequest::default();
-        request.gid = Some(start.gid.clone());
+        let mut request = wire::RunSaga { gid: Some(start.gid.clone()), ..Default::default() };
         if let Some(input) = &start.input {
             handfast_saga::digits::set_input(&mut request, input).map_err(|why| {
                 Problem::new(&codes::BAD_INPUT, format!("`do.body.input`: {why}"))

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, io};
 
 use handfast_node_coordinator::{CallLimit, CallRules, Coordinator, SagaStep};
 use handfast_saga::limits::{self, StepLimits};
-use handfast_wire::{StoredDefinition, Suspension};
+use handfast_wire::{Saga, Suspension};
 use serde::{Deserialize, Serialize};
 
 use super::{NotKept, Sagas, StoredVersion, damaged, io_error};
@@ -79,7 +79,7 @@ impl Sagas {
     }
 
     /// A version as its author has last applied it.
-    pub(in crate::sagas) fn with_limits(&self, version: &StoredVersion) -> StoredDefinition {
+    pub(in crate::sagas) fn with_limits(&self, version: &StoredVersion) -> Saga {
         let mut saga = version.saga.clone();
         limits::add(&mut saga.definition, self.limits_of(version));
         saga

@@ -3,14 +3,14 @@
 use std::sync::{Arc, OnceLock, atomic::AtomicBool};
 
 use handfast_saga::{Schema, edition};
-use handfast_wire::{Definition, Labels, SagaFinding, StoredDefinition, TransactionRequest};
+use handfast_wire::{BeginTransaction, Labels, Saga, SagaDefinition, SagaFinding};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 /// A stored version.
-pub(in crate::sagas) struct StoredVersion {
+pub struct StoredVersion {
     /// The saga, as it was applied.
-    pub(in crate::sagas) saga: StoredDefinition,
+    pub saga: Saga,
     /// The prefix of the route whose responses are marked, if an SDK has stored this version.
     pub(in crate::sagas) marked_route: Option<String>,
     /// Whether the idempotency keys of its runs are UUIDs.
@@ -40,10 +40,10 @@ impl StoredVersion {
         &self,
         gid: Option<String>,
         input: Option<Json>,
-    ) -> Result<TransactionRequest, Vec<SagaFinding>> {
+    ) -> Result<BeginTransaction, Vec<SagaFinding>> {
         let definition = &self.saga.definition;
         match self.schema.get_or_init(|| Schema::compile_stored(definition)) {
-            Ok(schema) => handfast_saga::definition::begin(definition, schema, gid, input),
+            Ok(schema) => handfast_saga::begin(definition, schema, gid, input),
             Err(bad) => Err(vec![bad.clone()]),
         }
     }
@@ -62,16 +62,16 @@ impl StoredVersion {
         &self,
         gid: Option<String>,
         input: Json,
-    ) -> Option<TransactionRequest> {
+    ) -> Option<BeginTransaction> {
         let schema = self.schema.get()?.as_ref().ok().filter(|schema| schema.has_defaults())?;
-        handfast_saga::definition::begin_as_sent(&self.saga.definition, schema, gid, input).ok()
+        handfast_saga::begin_as_sent(&self.saga.definition, schema, gid, input).ok()
     }
 }
 
-/// The document of a version. Earlier releases read it as a [`StoredDefinition`].
+/// The document of a version. Earlier releases read it as a [`Saga`].
 #[derive(Serialize, Deserialize)]
 pub(super) struct VersionDocument {
-    definition: Definition,
+    definition: SagaDefinition,
     #[serde(default)]
     findings: Vec<SagaFinding>,
     applied_at_ms: u64,
@@ -86,8 +86,8 @@ pub(super) struct VersionDocument {
 }
 
 impl VersionDocument {
-    pub(super) fn new(saga: StoredDefinition, marked_route: Option<String>) -> Self {
-        let StoredDefinition { mut definition, findings, applied_at_ms, .. } = saga;
+    pub(super) fn new(saga: Saga, marked_route: Option<String>) -> Self {
+        let Saga { mut definition, findings, applied_at_ms, .. } = saga;
         let labels = std::mem::take(&mut definition.labels);
         let has_uuid_keys = edition::gets_uuid_keys(&definition);
         Self { definition, findings, applied_at_ms, marked_route, labels, has_uuid_keys }
@@ -99,8 +99,8 @@ impl VersionDocument {
         definition.labels = labels;
         Arc::new(StoredVersion {
             has_uuid_keys: has_uuid_keys || definition.edition.is_some(),
-            parts: handfast_saga::definition::parts(&definition),
-            saga: StoredDefinition::new(definition, findings, applied_at_ms),
+            parts: handfast_saga::parts(&definition),
+            saga: Saga::new(definition, findings, applied_at_ms),
             marked_route,
             bytes,
             schema: OnceLock::new(),

@@ -6,7 +6,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use handfast_client::wire;
-use handfast_node::coordinator::BulkOperation;
+use handfast_node::coordinator::BulkCommand;
 
 use crate::{
     api::Api,
@@ -32,7 +32,7 @@ impl IntoResponse for Told {
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions:commit", operation_id = "commit_many", tag = "transactions",
     params(How),
-    request_body = wire::BulkRequest, responses(Told)
+    request_body = wire::Bulk, responses(Told)
 ))]
 pub(super) async fn commit(
     State(api): State<Api>,
@@ -41,17 +41,17 @@ pub(super) async fn commit(
     QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::BulkRequest = body::json(request).await?;
+    let mut wanted: wire::Bulk = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    let command = BulkOperation::Commit(wanted);
-    Ok(Told(api.transactions().api_within(&scope).bulk(command, &by.0).await?))
+    let command = BulkCommand::Commit(wanted);
+    Ok(Told(api.transactions().within(&scope).bulk(command, &by.0).await?))
 }
 
 /// Aborts the transactions of one page that are not decided.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions:abort", operation_id = "abort_many", tag = "transactions",
     params(How),
-    request_body = wire::BulkRequest, responses(Told)
+    request_body = wire::Bulk, responses(Told)
 ))]
 pub(super) async fn abort(
     State(api): State<Api>,
@@ -60,17 +60,17 @@ pub(super) async fn abort(
     QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::BulkRequest = body::json(request).await?;
+    let mut wanted: wire::Bulk = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    let command = BulkOperation::Abort(wanted);
-    Ok(Told(api.transactions().api_within(&scope).bulk(command, &by.0).await?))
+    let command = BulkCommand::Abort(wanted);
+    Ok(Told(api.transactions().within(&scope).bulk(command, &by.0).await?))
 }
 
 /// Tries the waiting branches of one page of transactions again now.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions:retry", operation_id = "retry_many", tag = "transactions",
     params(How),
-    request_body = wire::BulkRequest, responses(Told)
+    request_body = wire::Bulk, responses(Told)
 ))]
 pub(super) async fn retry(
     State(api): State<Api>,
@@ -79,10 +79,10 @@ pub(super) async fn retry(
     QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::BulkRequest = body::json(request).await?;
+    let mut wanted: wire::Bulk = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    let command = BulkOperation::Retry(wanted);
-    Ok(Told(api.transactions().api_within(&scope).bulk(command, &by.0).await?))
+    let command = BulkCommand::Retry(wanted);
+    Ok(Told(api.transactions().within(&scope).bulk(command, &by.0).await?))
 }
 
 /// Gives a branch the same new calls in each transaction of one page, and tries it again.
@@ -91,7 +91,7 @@ pub(super) async fn retry(
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions:edit", operation_id = "edit_many", tag = "transactions",
     params(How),
-    request_body = wire::BulkEditRequest, responses(Told)
+    request_body = wire::BulkEdit, responses(Told)
 ))]
 pub(super) async fn edit(
     State(api): State<Api>,
@@ -100,10 +100,10 @@ pub(super) async fn edit(
     QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::BulkEditRequest = body::exact_json(request).await?;
+    let mut wanted: wire::BulkEdit = body::exact_json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    let command = BulkOperation::Edit(wanted.into());
-    Ok(Told(api.transactions().api_within(&scope).bulk(command, &by.0).await?))
+    let command = BulkCommand::Edit(wanted.into());
+    Ok(Told(api.transactions().within(&scope).bulk(command, &by.0).await?))
 }
 
 /// Declares how branches ended that need an operator, in each transaction of one page.
@@ -115,7 +115,7 @@ pub(super) async fn edit(
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions:resolve", operation_id = "resolve_many", tag = "transactions",
     params(How),
-    request_body = wire::BulkResolveRequest, responses(Told)
+    request_body = wire::BulkResolve, responses(Told)
 ))]
 pub(super) async fn resolve(
     State(api): State<Api>,
@@ -124,10 +124,10 @@ pub(super) async fn resolve(
     QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::BulkResolveRequest = body::json(request).await?;
+    let mut wanted: wire::BulkResolve = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    let command = BulkOperation::Resolve(wanted);
-    Ok(Told(api.transactions().api_within(&scope).bulk(command, &by.0).await?))
+    let command = BulkCommand::Resolve(wanted);
+    Ok(Told(api.transactions().within(&scope).bulk(command, &by.0).await?))
 }
 
 /// Repeats the work of branches that their databases have lost, in each transaction of one page.
@@ -137,7 +137,7 @@ pub(super) async fn resolve(
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions:rerun", operation_id = "rerun_many", tag = "transactions",
     params(How),
-    request_body = wire::BulkRequest, responses(Told)
+    request_body = wire::Bulk, responses(Told)
 ))]
 pub(super) async fn rerun(
     State(api): State<Api>,
@@ -146,10 +146,10 @@ pub(super) async fn rerun(
     QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::BulkRequest = body::json(request).await?;
+    let mut wanted: wire::Bulk = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    let command = BulkOperation::Rerun(wanted);
-    Ok(Told(api.transactions().api_within(&scope).bulk(command, &by.0).await?))
+    let command = BulkCommand::Rerun(wanted);
+    Ok(Told(api.transactions().within(&scope).bulk(command, &by.0).await?))
 }
 
 /// Moves the deadlines of the runs of one page.
@@ -169,8 +169,8 @@ pub(super) async fn extend(
 ) -> Result<Told, Problem> {
     let mut wanted: wire::BulkExtend = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    let command = BulkOperation::Extend(wanted);
-    Ok(Told(api.transactions().api_within(&scope).bulk(command, &by.0).await?))
+    let command = BulkCommand::Extend(wanted);
+    Ok(Told(api.transactions().within(&scope).bulk(command, &by.0).await?))
 }
 
 /// Erases the data of one finished transaction, or of those of one page.

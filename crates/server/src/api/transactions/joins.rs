@@ -51,5 +51,5 @@ pub(super) async fn tell(
         let detail = "the only command that a ticket allows is a plain `:abort`";
         return Err(Problem::new(&codes::NOT_OWNER, detail));
     }
-    Ok(aborted(joined.abort(body::json_or_empty(request).await?, &by.0).await?.into()))
+    Ok(aborted(joined.abort(body::json_or_empty(request).await?, &by.0).await?))
 }

@@ -11,20 +11,20 @@ use crate::{
 /// Lists transactions, the newest first unless `order` says otherwise.
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/transactions", tag = "transactions",
-    params(wire::TransactionFilter),
-    responses((status = 200, description = "A page.", body = wire::TransactionList))
+    params(wire::ListFilter),
+    responses((status = 200, description = "A page.", body = wire::TransactionPage))
 ))]
 pub(super) async fn list(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     uri: Uri,
-) -> Result<Json<wire::TransactionList>, Problem> {
+) -> Result<Json<wire::TransactionPage>, Problem> {
     let filter = read_filter(uri.query().unwrap_or_default())?;
-    Ok(Json(api.transactions().api_within(&scope).list(filter).await?))
+    Ok(Json(api.transactions().within(&scope).list(filter).await?))
 }
 
 /// `label` is repeated for several labels. It is no list with commas, since a text may have them.
-fn read_filter(query: &str) -> Result<wire::TransactionFilter, Problem> {
+fn read_filter(query: &str) -> Result<wire::ListFilter, Problem> {
     let mut labels = Vec::new();
     let mut others = Vec::new();
     for pair in query.split('&') {
@@ -34,7 +34,7 @@ fn read_filter(query: &str) -> Result<wire::TransactionFilter, Problem> {
         }
     }
     let uri = format!("/?{}", others.join("&")).parse().expect("the pairs come from a valid query");
-    let QueryParams(mut filter) = QueryParams::<wire::TransactionFilter>::from_uri(&uri)?;
+    let QueryParams(mut filter) = QueryParams::<wire::ListFilter>::from_uri(&uri)?;
     filter.label = labels;
     Ok(filter)
 }

@@ -15,7 +15,7 @@ use crate::{
     post, path = "/v1/transactions/{gid}:retry", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), super::How),
     request_body = Option<wire::RetryNow>,
-    responses((status = 200, description = "The retry has begun.", body = wire::TransactionView))
+    responses((status = 200, description = "The retry has begun.", body = wire::Transaction))
 ))]
 pub(super) async fn retry(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let (wanted, fresh_key) = (body::json_or_empty(body).await?, to.fresh_key);
@@ -27,7 +27,7 @@ pub(super) async fn retry(to: ToOne<'_>, body: Request) -> Result<Response, Prob
     post, path = "/v1/transactions/{gid}:edit", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), super::How),
     request_body = wire::Edit,
-    responses((status = 200, description = "The attempt has begun.", body = wire::TransactionView))
+    responses((status = 200, description = "The attempt has begun.", body = wire::Transaction))
 ))]
 pub(super) async fn edit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let edit: wire::Edit = body::exact_json(body).await?;
@@ -43,12 +43,12 @@ pub(super) async fn edit(to: ToOne<'_>, body: Request) -> Result<Response, Probl
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions/{gid}:resolve", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), super::How),
-    request_body = wire::ResolveRequest,
-    responses((status = 200, description = "The result is recorded.", body = wire::TransactionView))
+    request_body = wire::Resolve,
+    responses((status = 200, description = "The result is recorded.", body = wire::Transaction))
 ))]
 pub(super) async fn resolve(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let (wanted, anyway) = (body::json(body).await?, to.anyway);
-    to.give(OperatorCommand::ResolveWith { wanted, anyway }, as_known).await
+    to.give(OperatorCommand::Resolve { wanted, anyway }, as_known).await
 }
 
 /// Repeats the work of committed branches that their databases have lost.
@@ -58,7 +58,7 @@ pub(super) async fn resolve(to: ToOne<'_>, body: Request) -> Result<Response, Pr
     post, path = "/v1/transactions/{gid}:rerun", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), super::How),
     request_body = wire::Rerun,
-    responses((status = 200, description = "The work has begun.", body = wire::TransactionView))
+    responses((status = 200, description = "The work has begun.", body = wire::Transaction))
 ))]
 pub(super) async fn rerun(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     to.give(OperatorCommand::Rerun(body::json(body).await?), as_known).await

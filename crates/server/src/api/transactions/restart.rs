@@ -49,7 +49,7 @@ pub(super) async fn restart(
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions:restart", tag = "transactions",
     params(How),
-    request_body = wire::BulkRestartRequest,
+    request_body = wire::BulkRestart,
     responses((status = 200, description = "The result for each run.", body = wire::BulkRestarted))
 ))]
 pub(super) async fn restart_many(
@@ -59,7 +59,7 @@ pub(super) async fn restart_many(
     QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Json<wire::BulkRestarted>, Problem> {
-    let mut wanted: wire::BulkRestartRequest = body::json(request).await?;
+    let mut wanted: wire::BulkRestart = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
     Ok(Json(api.sagas().within(&scope).restart_all(wanted, &by.0).await?))
 }

@@ -22,7 +22,7 @@ use crate::http::{
     params(("gid" = String, Path, description = "The transaction's gid.")),
     request_body = wire::SendSignal,
     responses(
-        (status = 200, description = "Stored on disk.", body = wire::Acknowledgement),
+        (status = 200, description = "Stored on disk.", body = wire::Receipt),
         (status = 400, description = "No wait has this signal.",
             body = wire::Problem, content_type = "application/problem+json"),
         (status = 409, description = "Too late: the wait is over, or the transaction is aborted.",
@@ -43,7 +43,7 @@ pub(super) async fn signal(to: ToOne<'_>, body: Request) -> Result<Response, Pro
     params(("gid" = String, Path, description = "The transaction's gid.")),
     request_body = wire::SendReply,
     responses(
-        (status = 200, description = "Stored on disk.", body = wire::Acknowledgement),
+        (status = 200, description = "Stored on disk.", body = wire::Receipt),
         (status = 409, description = "Too late, or the step waits for no reply.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -59,7 +59,7 @@ pub(super) async fn reply(to: ToOne<'_>, body: Request) -> Result<Response, Prob
     params(("gid" = String, Path, description = "The transaction's gid.")),
     request_body = wire::CancelDelivery,
     responses(
-        (status = 200, description = "It will not be delivered.", body = wire::Acknowledgement),
+        (status = 200, description = "It will not be delivered.", body = wire::Receipt),
         (status = 409, description = "It may have been sent, or is not a delayed delivery.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -77,7 +77,7 @@ pub(super) async fn cancel(to: ToOne<'_>, body: Request) -> Result<Response, Pro
     params(("gid" = String, Path, description = "The transaction's gid."), super::How),
     request_body = wire::Reschedule,
     responses(
-        (status = 200, description = "The new time is recorded.", body = wire::TransactionView),
+        (status = 200, description = "The new time is recorded.", body = wire::Transaction),
         (status = 409, description = "The branch does not wait now.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -94,7 +94,7 @@ pub(super) async fn reschedule(to: ToOne<'_>, body: Request) -> Result<Response,
     params(("gid" = String, Path, description = "The transaction's gid."), super::How),
     request_body = wire::Extend,
     responses(
-        (status = 200, description = "The new deadline is recorded.", body = wire::TransactionView),
+        (status = 200, description = "The new deadline is recorded.", body = wire::Transaction),
         (status = 409, description = "It is decided, or no deadline can abort it.",
             body = wire::Problem, content_type = "application/problem+json"),
     )

@@ -200,7 +200,7 @@ async fn a_mark_that_another_database_lacks_proves_nothing() {
     block.decide(&mut first).await.unwrap();
     assert_eq!(block.ask_outcome(&site).await.body["outcome"], "unknown");
     second.commit().await.unwrap();
-    site.world.services().stop(std::time::Duration::ZERO).await;
+    site.world.node().close(std::time::Duration::ZERO).await;
     server.send(&[format!("DROP DATABASE {name}")]).await.unwrap();
 }
 

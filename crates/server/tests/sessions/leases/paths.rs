@@ -60,9 +60,7 @@ async fn either_setting_turns_leases_on_for_all_databases() {
 
         let taken = site.world.post("/v1/session-leases", json!({ "resources": [] })).await.body;
         assert_eq!(taken["unavailable"], json!(["bank"]), "{taken}");
-        let has_commit = |name: &str| {
-            !taken["sessions"][name]["session"]["commit"].as_array().unwrap().is_empty()
-        };
+        let has_commit = |name: &str| taken["sessions"][name]["session"].get("commit").is_some();
         assert_eq!(has_commit("d0"), path == "database");
         assert!(has_commit("d1"));
     }

@@ -126,7 +126,7 @@ pub async fn run(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Stri
     }
     let (gid, input) = (command.gid.as_deref(), command.input.clone().unwrap_or_default());
     let result = match command.op.as_str() {
-        "code_definition" => json!({ "definition": sagas[0].full_definition()? }),
+        "code_definition" => json!({ "definition": sagas[0].definition()? }),
         "code_start" => match sagas[0].start(hf, gid, &Order::deserialize(input)?).await? {
             Outcome::Unknown(run) if run.is_running() => json!({ "started": run.gid }),
             other => return told(&other),
@@ -151,9 +151,11 @@ pub async fn run(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Stri
             json!({ "working": true })
         }
         "code_list" => {
-            let mut filter = handfast_client::wire::TransactionFilter::default();
-            filter.saga = Some(command.name.clone());
-            let lines = hf.find_all(&filter).await?.transactions;
+            let filter = handfast_client::wire::ListFilter {
+                saga: Some(command.name.clone()),
+                ..Default::default()
+            };
+            let lines = hf.list_all(&filter).await?.transactions;
             json!({ "gids": Vec::from_iter(lines.iter().map(|line| &line.gid)) })
         }
         "code_erase" => {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use handfast_client::wire::{BranchState, Labels, State, StepFailure, TransactionView};
+use handfast_client::wire::{BranchState, Labels, State, StepFailure, Transaction};
 
 use super::functions::stack_lines;
 use crate::output::{clean, utc};
@@ -28,7 +28,7 @@ pub fn times(count: u32) -> String {
 }
 
 /// The labels, and the tries before and after this one.
-pub fn lines(t: &TransactionView) -> String {
+pub fn lines(t: &Transaction) -> String {
     let mut text = String::new();
     if let Some(next) = &t.restarted_as {
         let _ = writeln!(text, "  It was RESTARTED as {next}: see `handfast tx show {next}`.");
@@ -45,14 +45,14 @@ pub fn lines(t: &TransactionView) -> String {
     text
 }
 
-pub fn restart_hint(t: &TransactionView) -> Option<String> {
+pub fn restart_hint(t: &Transaction) -> Option<String> {
     let applies = t.state == State::Aborted && t.saga.is_some() && t.restarted_as.is_none();
     (applies && !t.erased)
         .then(|| format!("  To run it again: `handfast tx restart {} --reason …`.\n", t.gid))
 }
 
 /// The last failure of each call. A stack that is in `elsewhere` is not repeated.
-pub fn failures(t: &TransactionView, failures: &[StepFailure], elsewhere: &str) -> String {
+pub fn failures(t: &Transaction, failures: &[StepFailure], elsewhere: &str) -> String {
     let mut text = String::new();
     for failure in failures {
         let worker = failure.worker.as_ref().map(|name| format!(", on the worker {}", clean(name)));
@@ -84,7 +84,7 @@ fn subject(StepFailure { branch, verb, function, .. }: &StepFailure) -> String {
     }
 }
 
-fn present_state(t: &TransactionView, failure: &StepFailure) -> &'static str {
+fn present_state(t: &Transaction, failure: &StepFailure) -> &'static str {
     match t.branches.iter().find(|b| b.name == failure.branch) {
         _ if !failure.is_current => "",
         Some(b) if b.is_paused() => " is paused. It",

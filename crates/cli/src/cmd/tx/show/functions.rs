@@ -1,6 +1,6 @@
 //! The branches that are functions in workers. Their exceptions have a stack after the first line.
 
-use handfast_client::wire::{BranchView, TransactionView};
+use handfast_client::wire::{BranchView, Transaction};
 pub use handfast_saga::functions::is_function;
 
 use crate::output::clean;
@@ -12,7 +12,7 @@ pub fn split_answer<'a>(b: &BranchView, answer: &'a str) -> (&'a str, &'a str) {
 }
 
 /// The same for the reason of an abort, which may quote the answer of any branch.
-pub fn split_reason<'a>(t: &TransactionView, reason: &'a str) -> (&'a str, &'a str) {
+pub fn split_reason<'a>(t: &Transaction, reason: &'a str) -> (&'a str, &'a str) {
     t.branches.iter().find(|b| is_function(b)).map_or((reason, ""), |b| split_answer(b, reason))
 }
 

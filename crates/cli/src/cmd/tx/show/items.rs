@@ -1,12 +1,12 @@
 //! The items of branches with `for_each`.
 
-use handfast_client::wire::{BranchKind, BranchView, FailedItem, ItemsView, TransactionView};
+use handfast_client::wire::{BranchKind, BranchView, FailedItem, ItemsView, Transaction};
 
 use super::shortened;
 use crate::output::table;
 
 /// The sums of each list, and a table of the items that are in trouble.
-pub fn lines(t: &TransactionView) -> String {
+pub fn lines(t: &Transaction) -> String {
     let lists = || t.branches.iter().filter_map(|b| Some((b, b.items.as_ref()?)));
     let sums = lists().map(|(b, items)| format!("  {}: {}\n", b.name, sum(t, b, items)));
     let mut text: String = sums.collect();
@@ -25,7 +25,7 @@ pub fn lines(t: &TransactionView) -> String {
     format!("\nItems:\n{text}")
 }
 
-fn sum(t: &TransactionView, b: &BranchView, items: &ItemsView) -> String {
+fn sum(t: &Transaction, b: &BranchView, items: &ItemsView) -> String {
     let (done, applied) = match (b.kind, t.reason.is_some()) {
         (BranchKind::Deliver, _) => ("done", "delivered"),
         (BranchKind::Step, _) => ("done", "undone"),
@@ -44,7 +44,7 @@ fn sum(t: &TransactionView, b: &BranchView, items: &ItemsView) -> String {
     })
 }
 
-fn row(t: &TransactionView, b: &BranchView, item: &FailedItem) -> Vec<String> {
+fn row(t: &Transaction, b: &BranchView, item: &FailedItem) -> Vec<String> {
     let json = |json: &handfast_client::wire::RawJson| match json.is_null() {
         true => "-".into(),
         false => shortened(json.text().into()),

@@ -3,8 +3,7 @@
 use std::fmt::Write as _;
 
 use handfast_client::wire::{
-    BranchKind, BranchState, BranchView, CallView, Decide, State, StepFailure, TransactionView,
-    When,
+    BranchKind, BranchState, BranchView, CallView, Decide, State, StepFailure, Transaction, When,
 };
 
 use super::{
@@ -12,12 +11,9 @@ use super::{
     functions::{is_function, last_exception, split_answer, stack_lines},
     is_rerun, soon, waiting, waits, was,
 };
-use crate::{
-    legacy::{failed_rule, not_called},
-    output::relative,
-};
+use crate::output::relative;
 
-pub fn lines(t: &TransactionView, failures: &[StepFailure], now_ms: u64) -> String {
+pub fn lines(t: &Transaction, failures: &[StepFailure], now_ms: u64) -> String {
     let warning =
         |b: &BranchView| Some(format!("  Warning: {}: {}\n", b.name, b.warning.as_ref()?));
     let mut text: String = t.branches.iter().filter_map(warning).collect();
@@ -44,7 +40,7 @@ pub fn lines(t: &TransactionView, failures: &[StepFailure], now_ms: u64) -> Stri
     text
 }
 
-fn whole(t: &TransactionView) -> Option<String> {
+fn whole(t: &Transaction) -> Option<String> {
     let gid = &t.gid;
     match t.state {
         State::Preparing => Some("it is aborted if votes are missing at its timeout.".into()),
@@ -76,7 +72,7 @@ fn whole(t: &TransactionView) -> Option<String> {
 }
 
 /// What happens if no command comes in time.
-fn in_time(t: &TransactionView, now_ms: u64) -> Option<String> {
+fn in_time(t: &Transaction, now_ms: u64) -> Option<String> {
     if let Some(asking) = &t.asking {
         let answer = asking.last_answer.as_ref();
         let answer = answer.map(|said| format!("; its last answer: {}", clean(said)));
@@ -97,7 +93,7 @@ fn in_time(t: &TransactionView, now_ms: u64) -> Option<String> {
 }
 
 /// What a branch does next by itself.
-fn by_itself(t: &TransactionView, b: &BranchView, now_ms: u64) -> Option<String> {
+fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
     let BranchView { name, resource, .. } = b;
     if b.wait || b.waiting.is_some() {
         return waits::next(&t.gid, b, now_ms);
@@ -127,7 +123,7 @@ fn by_itself(t: &TransactionView, b: &BranchView, now_ms: u64) -> Option<String>
     };
     let first = t.branches.iter().find(undone_first).filter(|_| doing == "undone" || is_on_abort);
     let again = b.next_attempt_at_ms.filter(|at| *at > now_ms);
-    if let Some(why) = not_called(b) {
+    if let Some(why) = b.not_called.as_deref() {
         return Some(format!(
             "branch {name} cannot be {doing}, because it cannot be called: {}.",
             clean(why)
@@ -148,7 +144,7 @@ fn by_itself(t: &TransactionView, b: &BranchView, now_ms: u64) -> Option<String>
 }
 
 /// The branches that have not started.
-fn later(t: &TransactionView) -> Option<String> {
+fn later(t: &Transaction) -> Option<String> {
     let is_for_this_end = |b: &&BranchView| b.when != Some(When::Aborted) || t.reason.is_some();
     let mut waiting: Vec<_> = waiting(t).filter(is_for_this_end).collect();
     // A delivery that waits for its databases has a line of its own.
@@ -175,13 +171,13 @@ fn later(t: &TransactionView) -> Option<String> {
 }
 
 /// Whether the step is known to be done, and not only possibly done.
-fn is_known_done(t: &TransactionView, b: &BranchView) -> bool {
+fn is_known_done(t: &Transaction, b: &BranchView) -> bool {
     was(t, b, "done") || was(t, b, "declared done")
 }
 
 /// A line with the last answer, or with the reason why no call could be made.
 fn last_answer(b: &BranchView) -> String {
-    match (not_called(b), &b.last_answer) {
+    match (b.not_called.as_deref(), &b.last_answer) {
         (Some(why), _) => format!("  It cannot be called: {}\n", clean(why)),
         (None, Some(answer)) => {
             let (answer, stack) = split_answer(b, answer);
@@ -235,10 +231,10 @@ fn new_calls(is_decided: bool) -> (&'static str, &'static str) {
     }
 }
 
-fn may_retry_help(t: &TransactionView, b: &BranchView) -> bool {
+fn may_retry_help(t: &Transaction, b: &BranchView) -> bool {
     // The shards and acceptors that decide have forgotten it, so no retry gets another answer.
     let is_forgotten = t.state == State::Deciding && t.decide != Decide::Log;
-    not_called(b).is_none() && !is_forgotten && !b.wait
+    b.not_called.is_none() && !is_forgotten && !b.wait
 }
 
 fn when_to_retry(b: &BranchView) -> String {
@@ -249,14 +245,14 @@ fn when_to_retry(b: &BranchView) -> String {
 }
 
 /// A stuck branch, and the commands that apply, ready to copy.
-fn stuck_branch(t: &TransactionView, b: &BranchView, now_ms: u64) -> String {
+fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
     let (gid, BranchView { name, id, .. }) = (&t.gid, b);
     let is_decided = !matches!(t.state, State::Running | State::Preparing | State::Held);
     let resolve = |seen: &str| format!("resolve {gid} {name} {seen} --reason '…'");
     let whole = format!("edit {gid} --branch-file FILE --reason '…'");
     let mut words = Vec::new();
     let mut word = |when: &str, what: String| words.push((when.to_owned(), what));
-    if let Some(rule) = failed_rule(b).filter(|_| not_called(b).is_none()) {
+    if let Some(rule) = b.failed_rule.as_deref().filter(|_| b.not_called.is_none()) {
         let when = if rule == "until" { "give another time" } else { "give another condition" };
         word(when, format!("edit {gid} {name} --{rule} '…' --reason '…'"));
     } else if may_retry_help(t, b) {
@@ -317,7 +313,7 @@ fn stuck_branch(t: &TransactionView, b: &BranchView, now_ms: u64) -> String {
 }
 
 /// Whether a call of another branch names the step's output. The node makes the exact check.
-fn is_output_used(t: &TransactionView, step: &BranchView) -> bool {
+fn is_output_used(t: &Transaction, step: &BranchView) -> bool {
     let calls =
         t.branches.iter().filter(|b| b.name != step.name).flat_map(|b| call_lines(&b.calls));
     let uses = ["}}", "."].map(|end| format!("{{{{{}{end}", step.name));
@@ -326,7 +322,7 @@ fn is_output_used(t: &TransactionView, step: &BranchView) -> bool {
 
 /// What an operator can declare about the items of a branch, each with its flags.
 fn ends_of_items(
-    t: &TransactionView,
+    t: &Transaction,
     b: &BranchView,
     is_decided: bool,
 ) -> [(&'static str, &'static str); 2] {
@@ -358,7 +354,7 @@ fn edits_of_step(
         true => (when, edit(calls)),
         false => ("run other statements", whole),
     };
-    let lacks_output = is_decided && not_called(b).is_some() && b.output.is_none();
+    let lacks_output = is_decided && b.not_called.is_some() && b.output.is_none();
     let to_continue = (lacks_output && b.without_output.is_none())
         .then(|| ("undo the other steps meanwhile", edit("--continue-without-output")));
     [of_calls].into_iter().chain(to_continue)

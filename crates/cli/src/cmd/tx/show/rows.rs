@@ -1,11 +1,11 @@
 //! The rows that a transaction has read.
 
-use handfast_client::{Value, wire::TransactionView};
+use handfast_client::{Value, wire::Transaction};
 
 use crate::output::{clean, table};
 
 /// A table for each result, in full, under the name of its branch.
-pub fn tables(t: &TransactionView) -> String {
+pub fn tables(t: &Transaction) -> String {
     let mut text = String::new();
     for (branch, results) in &t.results {
         for result in results {

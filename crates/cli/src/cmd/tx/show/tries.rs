@@ -5,13 +5,13 @@
 //! count anew after an operator's retry or a restart of the node; recorded failures do not.
 
 use handfast_client::wire::{
-    BranchKind, BranchState, BranchView, StepFailure, TimelineEntry, TransactionView,
+    BranchKind, BranchState, BranchView, StepFailure, TimelineEntry, Transaction,
 };
 
 use super::was;
 
 /// `3`, or `3, undo 2` unless the undo has worked at once.
-pub fn cell(t: &TransactionView, b: &BranchView, failures: &[StepFailure]) -> String {
+pub fn cell(t: &Transaction, b: &BranchView, failures: &[StepFailure]) -> String {
     let number = |tries: u32| if tries == 0 { "-".into() } else { tries.to_string() };
     if b.kind == BranchKind::Prepare || b.for_each.is_some() {
         return number(b.attempts);

@@ -2,12 +2,12 @@
 
 use std::fmt::Write as _;
 
-use handfast_client::wire::{CallView, SentCall, TransactionView};
+use handfast_client::wire::{CallView, SentCall, Transaction};
 
 use crate::output::in_line;
 
 /// The input, and the calls as they are sent. It is empty without the role `operate`.
-pub fn lines(t: &TransactionView) -> String {
+pub fn lines(t: &Transaction) -> String {
     let mut text = String::new();
     if let Some(input) = &t.input {
         let _ = writeln!(text, "\nInput: {}", in_line(&input.to_string()));

@@ -1,14 +1,14 @@
 //! Waits, conditions and the point of no return.
 
 use handfast_client::wire::{
-    BranchKind, BranchState, BranchView, Skipped, TransactionView, Waiting, WaitingFor, When,
+    BranchKind, BranchState, BranchView, Skipped, Transaction, Waiting, WaitingFor, When,
 };
 
 use super::{soon, was};
 use crate::output::{clean, utc};
 
 /// Whether it does nothing but wait for signals, times or replies.
-pub fn only_waits(t: &TransactionView) -> bool {
+pub fn only_waits(t: &Transaction) -> bool {
     use BranchState::{InDoubt, Stuck, Working};
     let is_busy = |b: &BranchView| matches!(b.state, InDoubt | Stuck | Working);
     !t.waiting.is_empty() && !t.branches.iter().any(is_busy)
@@ -34,7 +34,7 @@ fn signals(waiting: &Waiting) -> String {
 
 /// The state of a branch, where the API's word would mislead: in a run with waits or conditions,
 /// `waiting` and `skipped` each have two meanings.
-pub fn state(t: &TransactionView, b: &BranchView, now_ms: u64) -> Option<String> {
+pub fn state(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
     if let Some(waiting) = &b.waiting {
         return Some(format!("waits for {}", awaited(waiting, now_ms)));
     }
@@ -78,7 +78,7 @@ pub fn next(gid: &str, b: &BranchView, now_ms: u64) -> Option<String> {
 }
 
 /// The conditions of the branches and the point of no return, if there are any.
-pub fn terms(t: &TransactionView) -> String {
+pub fn terms(t: &Transaction) -> String {
     let of_branch = |b: &BranchView| {
         let was_false = if b.skipped == Some(Skipped::If) { " (it was false)" } else { "" };
         let terms = [

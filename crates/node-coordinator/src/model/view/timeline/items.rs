@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use handfast_core::transaction::{Index, ItemEnd, ItemIndex, Record};
-use handfast_wire::{TimelineEntry, TransactionView};
+use handfast_wire::{TimelineEntry, Transaction};
 
 use super::{CallKind, Line, applied, bounded};
 
@@ -36,7 +36,7 @@ impl ItemLines {
     }
 }
 
-pub(super) fn line_of_record(view: &TransactionView, record: Record) -> Line {
+pub(super) fn line_of_record(view: &Transaction, record: Record) -> Line {
     let name = |at: Index| view.branches.get(usize::from(at)).map(|branch| branch.name.clone());
     let Record::ItemEnded { branch, item, end, declared, .. } = record else {
         let Record::Listed { branch, items } = record else { unreachable!("it is about items") };

@@ -4,7 +4,7 @@ use handfast_core::plan::{Kind, Plan, Planned};
 use handfast_wire as wire;
 
 /// The plan as text: `open; step book; prepare seat after book`.
-pub(super) fn describe_plan(view: &wire::TransactionView, plan: &Plan) -> String {
+pub(super) fn describe_plan(view: &wire::Transaction, plan: &Plan) -> String {
     let open = plan.terms.open.then(|| String::from("open"));
     let parts = plan.branches.iter().zip(&view.branches);
     let parts =
@@ -13,7 +13,7 @@ pub(super) fn describe_plan(view: &wire::TransactionView, plan: &Plan) -> String
 }
 
 pub(super) fn describe_branch(
-    view: &wire::TransactionView,
+    view: &wire::Transaction,
     planned: &Planned,
     name: &str,
     is_wait: bool,

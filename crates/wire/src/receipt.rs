@@ -4,15 +4,15 @@ use serde::{Deserialize, Serialize};
 
 /// The answer to a signal, a reply or a cancellation. What it reports is on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Receipt))]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
-pub struct Acknowledgement {
+pub struct Receipt {
     /// The gid of the transaction.
     pub gid: String,
     /// The branch that it concerns.
     pub branch: String,
     /// What became of it.
-    pub status: AcknowledgementStatus,
+    pub status: ReceiptStatus,
     /// Whether a repeat has other data than the first. The first counts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub differs: bool,
@@ -22,19 +22,19 @@ pub struct Acknowledgement {
     pub unused_as: Option<String>,
 }
 
-impl Acknowledgement {
+impl Receipt {
     /// The answer to a message that is no repeat with other data.
-    pub fn new(gid: String, branch: String, status: AcknowledgementStatus) -> Self {
+    pub fn new(gid: String, branch: String, status: ReceiptStatus) -> Self {
         Self { gid, branch, status, differs: false, unused_as: None }
     }
 }
 
 /// What became of a signal, a reply or a cancellation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = ReceiptStatus))]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum AcknowledgementStatus {
+pub enum ReceiptStatus {
     /// It has taken effect.
     Taken,
     /// It came early, and is kept until the branch's turn.

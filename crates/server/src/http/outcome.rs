@@ -1,4 +1,4 @@
-//! The checks of requests about transactions, and the response for an outcome.
+//! The response for a transaction's outcome.
 
 use axum::{
     http::{HeaderValue, StatusCode, header},
@@ -8,29 +8,11 @@ use handfast_client::wire::{self, Outcome};
 
 use crate::http::{Problem, body::Json, codes};
 
-/// Bulk commands. [`handfast_node::coordinator::Transactions::bulk`] gives them.
-pub mod bulk {
-    pub use handfast_node::coordinator::BulkCommand;
-}
-
-/// Checks requests before anything of them runs.
-pub mod checks {
-    pub use handfast_node::{
-        coordinator::checks::{Rules, Trace, resolve, seen},
-        operator::{needed_reason, reason},
-    };
-}
-
-/// The answer for a transaction that was to commit. The status says what is known.
-pub fn outcome(transaction: wire::Transaction) -> Response {
-    outcome_response(transaction.into())
-}
-
-/// As [`outcome`], with all fields of a transaction.
-pub(crate) fn outcome_response(transaction: wire::TransactionView) -> Response {
+/// The response for a transaction that was to commit. The status says what is known.
+pub fn outcome_response(transaction: wire::Transaction) -> Response {
     match transaction.outcome {
         Outcome::Committed => Json(transaction).into_response(),
-        Outcome::Aborted => Problem::aborted(transaction.into()).into_response(),
+        Outcome::Aborted => Problem::aborted(transaction).into_response(),
         Outcome::Unknown => {
             let place = format!("/v1/transactions/{}", transaction.gid);
             let mut response = (StatusCode::ACCEPTED, Json(transaction)).into_response();
@@ -44,7 +26,7 @@ pub(crate) fn outcome_response(transaction: wire::TransactionView) -> Response {
 
 /// Refuses to show a transaction of which the node knows only the gid. Callers take 202 for "it has
 /// begun" and 200 for "it is done", and the problem has no `transaction` for the same reason.
-pub(crate) fn confirmed(known: wire::TransactionView) -> Result<wire::TransactionView, Problem> {
+pub(crate) fn confirmed(known: wire::Transaction) -> Result<wire::Transaction, Problem> {
     let is_bare = known.state == wire::State::Preparing && known.branches.is_empty();
     if !is_bare || known.outcome != Outcome::Unknown || known.stuck {
         return Ok(known);

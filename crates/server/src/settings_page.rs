@@ -4,10 +4,10 @@ use std::fmt::Write as _;
 
 use handfast_node::config::table::SETTINGS;
 
-use crate::{features, http::door::Listed};
+use crate::{api, http::door::Listed};
 
 /// The reference page, docs/settings.md.
-pub fn markdown() -> String {
+pub fn settings_page() -> String {
     let mut page = String::from(PREFACE);
     let mut section = "";
     for setting in SETTINGS {
@@ -30,8 +30,8 @@ pub fn markdown() -> String {
         let _ = writeln!(page, "| `{name}` | {default} | {allowed} | {} |", setting.doc);
     }
     page.push_str(ROLES);
-    let for_scopes = features::listed_for_scopes();
-    for listed in features::listed() {
+    let for_scopes = api::listed_for_scopes();
+    for listed in api::listed() {
         let scoped = if for_scopes.contains(&listed) { "" } else { ", without a scope" };
         let Listed { method, path, role } = listed;
         let role = role.map_or("–".into(), |role| format!("`{}`", role.name()));
