@@ -8,7 +8,6 @@ use crate::FORMAT;
 
 /// Why a backup, a restore or a move failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The bytes are not a whole backup.
     #[error("{name} {what} (in {part}, at byte {offset})")]

@@ -1,6 +1,6 @@
 //! Backups, restores and moves of everything that a node of Handfast stores.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! 1. [`Cut`]: a [storage](handfast_storage::Storage) at one moment, as a stream of bytes.
 //! 2. [`Reader`]: reads and checks such a stream. It [verifies](Reader::verify) it, or

@@ -1,6 +1,6 @@
 //! Message brokers behind one contract: Kafka, RabbitMQ and NATS JetStream.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! A broker takes messages and hands them out, each at least once. It never prepares. The
 //! conformance suite in `tests` checks on real servers what [`Broker`] promises.
@@ -183,7 +183,6 @@ pub trait Meter: Send + Sync {
 
 /// How far a consumer has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ReadProgress {
     /// The messages that are not acknowledged.
     pub waiting: u64,
@@ -274,7 +273,6 @@ fn text_of(bytes: &[u8]) -> String {
 }
 
 /// How an id, a key or a header is written if it is binary.
-#[doc(hidden)]
 pub fn hex_text(bytes: &[u8]) -> String {
     bytes.iter().fold("0x".into(), |text: String, byte| text + &format!("{byte:02x}"))
 }

@@ -11,7 +11,6 @@ use crate::limits::{BRANCHES_MAX, CLUSTER_BYTES_MAX, NAME_BYTES_MAX};
 
 /// Why a name was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum BadName {
     /// It is empty.
     Empty,

@@ -1,6 +1,6 @@
 //! The core of Handfast: state machines without clocks, threads, randomness or I/O.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! Read in this order: [`machine`] defines a machine and the write-ahead contract; [`transaction`]
 //! is two-phase commit with presumed abort; [`shard`] is Handfast's own participant; [`protocol`]
@@ -27,12 +27,10 @@ pub mod transaction;
 
 pub mod gate;
 pub mod id;
-#[doc(hidden)]
 pub mod key_line;
 pub mod labels;
 pub mod lease;
 pub mod limits;
-#[doc(hidden)]
 pub mod outbox;
 pub mod plan;
 pub mod retry;

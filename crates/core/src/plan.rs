@@ -209,7 +209,6 @@ pub struct RestartOf {
 
 /// The service that has added a branch with the transaction's ticket.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Joiner {
     /// The name that its caller gave the call.
     pub call: String,

@@ -72,7 +72,6 @@ pub struct Rules {
 
 /// The list of a branch with items. The branch has no poll, no order key and no later reply.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ForEach {
     /// The expression that gives the list. The driver evaluates it.
     pub list: String,

@@ -1,6 +1,6 @@
 //! The event store of Handfast: facts in one order, that take part in transactions.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! Read in this order:
 //!

@@ -1,6 +1,6 @@
 //! Flows: what must follow what among the events of services that have no orchestrator.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! Everything is pure. [`parse`] and [`lint`] read and check a definition. A [`Run`] holds the
 //! events that share a correlation id, and [`RunMachine`] decides what becomes of it. [`mermaid`]

@@ -115,7 +115,6 @@ impl Run {
 
     /// The deadline for which its action was made, in milliseconds since 1970. Later events do not
     /// change it.
-    #[doc(hidden)]
     pub fn action_due_at_ms(&self) -> Option<u64> {
         let reason = &self.duty.as_ref()?.reason;
         let is_cause = |it: &&Event| it.id == reason.causationid && it.kind == reason.after;

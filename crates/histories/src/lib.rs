@@ -1,6 +1,6 @@
 //! Finds the anomalies of isolation in a history of appends and reads.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! No element is appended to a key twice, and a read returns all elements of its key. So a read
 //! tells who wrote before it, who wrote after it, and for a list in which order. These are the

@@ -1,6 +1,6 @@
 //! Reads the files that users name, and standard input, within a limit for each kind of file.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! So a wrong path, such as that of a backup or a device, is an error and does not fill the memory.
 //! `docs/reference/cli.md` states the limits.

@@ -1,6 +1,6 @@
 //! The log of Handfast.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! Only the log is durable. It holds records in one order. Every machine has a stream, and every
 //! record belongs to one stream. Read in this order:
@@ -22,7 +22,6 @@
 
 pub mod log;
 
-#[doc(hidden)]
 pub mod by_name;
 pub mod documents;
 pub mod lanes;

@@ -109,7 +109,6 @@ pub trait LogReader: Send + Sync {
     ///
     /// # Errors
     /// See the trait.
-    #[doc(hidden)]
     fn list_by_name(&self, query: NameQuery<'_>) -> Result<NamePage, LogError> {
         by_name::from_whole_list(self, query)
     }
@@ -121,13 +120,11 @@ pub trait LogReader: Send + Sync {
     }
 
     /// Whether nodes that cannot read queued runs may use the storage now. It does no I/O.
-    #[doc(hidden)]
     fn has_older_nodes(&self) -> bool {
         false
     }
 
     /// Whether all nodes that use the storage can read all records of this release. It does no I/O.
-    #[doc(hidden)]
     fn takes_new_records(&self) -> bool {
         true
     }

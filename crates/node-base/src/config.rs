@@ -6,9 +6,7 @@
 
 pub mod table;
 
-#[doc(hidden)]
 pub mod spelling;
-#[doc(hidden)]
 pub mod subscription_store;
 
 mod check;
@@ -57,12 +55,10 @@ const OUTBOX_RETENTION_MS_MIN: u64 = 60_000;
 pub const KEYS_RETAIN_MS_MIN: u64 = 1_000;
 
 /// The resource of workers that exists without settings, unless a configured one has its name.
-#[doc(hidden)]
 pub const WORKERS: &str = "workers";
 /// The address of a resource of workers.
 pub(crate) const WORKER_URL: &str = "worker:";
 /// The default of `lease_ms`.
-#[doc(hidden)]
 pub const LEASE_MS: u64 = 10_000;
 
 /// All settings, checked.

@@ -10,8 +10,6 @@ pub mod config;
 
 pub mod problem;
 
-#[doc(hidden)]
 pub mod platform;
 
-#[doc(hidden)]
 pub mod template;

@@ -5,7 +5,6 @@
 //! every error in the same way. Over HTTP it is `application/problem+json`.
 
 pub mod codes;
-#[doc(hidden)]
 pub mod events;
 #[cfg(feature = "response")]
 mod response;
@@ -55,7 +54,6 @@ impl Problem {
     }
 
     /// Says in which field of a branch the problem is.
-    #[doc(hidden)]
     pub fn in_field(mut self, field: &str) -> Self {
         self.0.detail = shortened(format!("`{field}`: {}", self.0.detail));
         self
@@ -68,7 +66,6 @@ impl Problem {
     }
 
     /// With the status 503, which tells clients to send the same request again.
-    #[doc(hidden)]
     pub fn passing(mut self) -> Self {
         self.0.status = 503;
         self
@@ -126,7 +123,7 @@ impl Problem {
         &self.0
     }
 
-    #[doc(hidden)]
+    /// The body of the response, for a caller that must hide or reduce a part of it.
     pub fn wire_mut(&mut self) -> &mut wire::Problem {
         &mut self.0
     }

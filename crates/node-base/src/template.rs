@@ -15,7 +15,7 @@ mod error;
 mod events;
 mod fields;
 mod form;
-mod frozen;
+mod guesses;
 mod json_body;
 mod path;
 mod put;

@@ -29,7 +29,7 @@ use super::{
 };
 
 impl Transactions {
-    #[doc(hidden)]
+    /// Serves the call `name` of another node, at the cluster's owner.
     pub async fn answer_at_owner(&self, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
         let parts = &self.coordinator().0;
         let isolation = parts.isolation();
@@ -58,7 +58,7 @@ impl Transactions {
         }
     }
 
-    #[doc(hidden)]
+    /// Serves the call `name` of another node, at a share.
     pub async fn answer_at_share(
         &self,
         members: &Members,

@@ -36,7 +36,6 @@ use handfast_wire as wire;
 use prometheus_client::{metrics::gauge::ConstGauge, registry::Registry};
 
 pub(crate) use self::model::view::details::brief_failures;
-#[doc(hidden)]
 pub use self::{
     api::{bulk::BulkCommand, erase::PlannedErasure, scoped::ScopedApi},
     model::{
@@ -90,7 +89,6 @@ impl Coordinator {
     }
 
     /// As [`Coordinator::open`]. The calls that recovery repeats obey these rules already.
-    #[doc(hidden)]
     pub fn open_throttled(
         context: &Context,
         settings: CoordinatorSettings,
@@ -101,7 +99,6 @@ impl Coordinator {
     }
 
     /// As [`Coordinator::open`], for a share. It begins without blocks.
-    #[doc(hidden)]
     pub fn open_share(context: &Context, config: &Config) -> Result<Self, StartError> {
         Lifecycle::open(context, config, None, Vec::new(), CallRules::default()).map(Self)
     }

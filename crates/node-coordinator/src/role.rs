@@ -81,7 +81,6 @@ impl Role {
         self.ownership.end_waits();
     }
 
-    #[doc(hidden)]
     pub fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Acquire)
     }
@@ -123,25 +122,21 @@ impl Role {
     }
 
     /// Whether all transactions are in one log, in the order in which they are sent.
-    #[doc(hidden)]
     pub fn has_one_holder(&self) -> bool {
         self.ownership.members().is_none()
     }
 
     /// Refuses a call if another share holds any of its gids.
-    #[doc(hidden)]
     pub fn check_holds<'a>(&self, gids: impl IntoIterator<Item = &'a str>) -> Result<(), Rejected> {
         gids.into_iter().all(|gid| self.holds(gid)).then_some(()).ok_or(Rejected::Stopping)
     }
 
     /// The time of day in ms since 1970: that of the cluster, without the test clock.
-    #[doc(hidden)]
     pub fn time_of_day_ms(&self) -> u64 {
         self.ownership.members().map_or_else(handfast_runtime::now_ms, |it| it.spread.now_ms())
     }
 
     /// The newest epoch that the store is known to have given out, if shares take epochs.
-    #[doc(hidden)]
     pub fn last_epoch(&self) -> Option<u32> {
         self.ownership.members().map(|members| members.spread.map().last_epoch)
     }
@@ -162,7 +157,6 @@ impl Role {
 /// The routing of requests. A node that is alone runs `here`, and sends nothing.
 impl Role {
     /// Runs a request about one transaction. The owner sends it to the holder, as `forwarded`.
-    #[doc(hidden)]
     pub fn run_or_forward<R, C, T, F>(
         &self,
         request: R,
@@ -182,7 +176,6 @@ impl Role {
     }
 
     /// Asks the holder of a gid that is not that of the request, and so may be another share.
-    #[doc(hidden)]
     pub async fn run_at_holder<C: Call<Response = HolderResponse>, T: DeserializeOwned>(
         &self,
         gid: &str,
@@ -196,7 +189,6 @@ impl Role {
     }
 
     /// Runs a request that only the owner can answer. A share sends it there.
-    #[doc(hidden)]
     pub async fn run_at_owner<C: Call>(
         &self,
         call: C,
@@ -209,7 +201,6 @@ impl Role {
     }
 
     /// Asks all holders of transactions for state that is only in their memory, and not in the log.
-    #[doc(hidden)]
     pub async fn gather<C: Call<Response = Part> + Clone, T: DeserializeOwned, E>(
         &self,
         call: C,
@@ -232,7 +223,6 @@ impl Role {
     }
 
     /// Brings each item to the holder of its gid, and returns the responses of the holders.
-    #[doc(hidden)]
     pub async fn call_holders<T: Clone, C: Call, F, E>(
         &self,
         (items, gid): (Vec<T>, fn(&T) -> &str),
@@ -249,7 +239,6 @@ impl Role {
     }
 
     /// At the owner: calls every share that has joined by now.
-    #[doc(hidden)]
     pub async fn call_all_shares<C: Call>(
         &self,
         call: C,

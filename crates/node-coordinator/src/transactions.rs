@@ -59,7 +59,7 @@ impl Transactions {
         ScopedApi::new(self.coordinator.0.api(), &self.rules, scope)
     }
 
-    #[doc(hidden)]
+    /// These transactions, with a scope that allows everything.
     pub fn unscoped(&self) -> ScopedApi<'_> {
         self.within(&Scope::ALL)
     }
@@ -243,33 +243,32 @@ impl Transactions {
     }
 
     /// Starts the consumers of replies, which end with the node's tasks.
-    #[doc(hidden)]
     pub fn consume_replies(&self) {
         let parts = &self.coordinator.0;
         parts.consume_replies(&self.rules, parts.resources().keys());
     }
 
-    #[doc(hidden)]
+    /// The handle that takes requests which are already checked.
     pub fn coordinator(&self) -> &Coordinator {
         &self.coordinator
     }
 
-    #[doc(hidden)]
+    /// The limits and resources against which requests are checked.
     pub fn rules(&self) -> &Rules {
         &self.rules
     }
 
-    #[doc(hidden)]
+    /// The background tasks for which the node waits when it closes.
     pub fn tasks(&self) -> &Tasks {
         self.coordinator.0.role().tasks()
     }
 
-    #[doc(hidden)]
+    /// Whether the node has begun to close.
     pub fn is_stopping(&self) -> bool {
         self.coordinator.0.role().is_stopping()
     }
 
-    #[doc(hidden)]
+    /// Fails while this node must not act.
     pub async fn check_active(&self) -> Result<(), Problem> {
         self.coordinator.ownership().check().await
     }

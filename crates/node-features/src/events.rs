@@ -20,7 +20,6 @@ mod schemas;
 mod snapshots;
 mod subjects;
 
-#[doc(hidden)]
 pub use self::transactions::work::hold_streams;
 pub use self::{
     groups::Groups,
@@ -32,7 +31,6 @@ pub use self::{
     service::{Closed, Events},
     writing::precheck::Precheck,
 };
-#[doc(hidden)]
 pub use self::{
     reading::heads::EventHead,
     transactions::{

@@ -13,10 +13,8 @@ mod transactions;
 mod view;
 mod waits;
 
-#[doc(hidden)]
 pub use self::requests::on_hold;
 pub use self::{checks::name, service::Locks, transactions::Refused};
-#[doc(hidden)]
 pub use self::{
     shares::{ByGid, ListLocks, ReleaseLocks, TakeLocks, TakeLocksResponse},
     transactions::{Held, LockRequester, Taken},

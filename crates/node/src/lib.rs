@@ -1,6 +1,6 @@
 //! A node of Handfast as a library. It knows neither HTTP nor its disk.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! A [`Node`] is opened over a [`Storage`](handfast_storage::Storage), has a handle for each
 //! feature, and is closed again. The handles take and return the types of `handfast-wire`, check
@@ -40,7 +40,6 @@ pub use self::{
     },
     operations::{audit, loss_report as loss, overview},
 };
-#[doc(hidden)]
 pub use self::{lifecycle::node::SearchRights, sagas::saga_test};
 
 /// Suggests the correct spelling of a mistyped word.

@@ -5,14 +5,12 @@ mod copies;
 mod counts;
 mod delete;
 mod failing_steps;
-#[doc(hidden)]
 pub mod lint;
 mod messages;
 pub(crate) mod outbox;
 mod pending_starts;
 mod replace;
 mod restart;
-#[doc(hidden)]
 pub mod saga_test;
 mod scoped;
 mod start;
@@ -37,7 +35,6 @@ use handfast_saga::{edition::KeySource, limits};
 use handfast_wire as wire;
 
 pub(crate) use self::restart::{BeginTry, MarkRestarted, RestartRun};
-#[doc(hidden)]
 pub use self::start::Start;
 pub use self::store::{BYTES_MAX, NotDone, NotKept, Sagas, StoredVersion};
 pub(crate) use self::{
@@ -92,13 +89,11 @@ impl Definitions {
 
     /// These sagas, for an SDK that serves their functions below this prefix and marks its
     /// responses. That holds for all runs of a version that it stores.
-    #[doc(hidden)]
     pub fn with_marked_route(self, prefix: Option<String>) -> Self {
         Self { marked_route: prefix, ..self }
     }
 
     /// These sagas, for a program whose functions get their idempotency keys from `key_source`.
-    #[doc(hidden)]
     pub fn with_key_source(self, key_source: KeySource) -> Self {
         Self { key_source, ..self }
     }

@@ -9,7 +9,6 @@
 /// capabilities.keeps_claims = true;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Capabilities {
     /// It is a service: it is [called](crate::Participant::call), and prepares nothing.
     pub takes_calls: bool,

@@ -16,9 +16,7 @@ mod reader;
 pub mod wire;
 
 pub use call::{Answer, BODY_BYTES_MAX, CallError, CallSettings, Caller};
-#[doc(hidden)]
 pub use credentials::{HeaderSecrecy, is_credential_header};
-#[doc(hidden)]
 pub use outbound_proxy::{DirectHosts, OutboundProxy};
 pub use pool::Pool;
 

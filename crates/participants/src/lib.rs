@@ -1,5 +1,5 @@
 //! Participants: the systems that prepare, commit and abort branches.
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! One trait, [`Participant`], and its adapters. What they promise is written at the trait, and the
 //! conformance suite in `tests` checks it on real servers. A service prepares nothing: it is only
@@ -17,7 +17,6 @@ mod keyed;
 pub mod leasing;
 mod marks;
 mod mysql;
-#[doc(hidden)]
 pub mod outbox;
 mod output;
 mod postgres;
@@ -29,11 +28,9 @@ mod session;
 mod settings;
 mod sharing;
 mod sql;
-#[doc(hidden)]
 pub mod status;
 mod step;
 pub mod table;
-#[doc(hidden)]
 pub mod template_value;
 pub mod tls;
 mod trial;
@@ -47,7 +44,6 @@ use handfast_core::{
     work::{Rows, Sql, Work},
 };
 
-#[doc(hidden)]
 pub use background::TaskGroup;
 use background::within;
 pub use capabilities::Capabilities;
@@ -64,7 +60,6 @@ pub use service::{Absent, LaterReply, ServiceCall, ServiceSettings};
 pub use session::{Preparer, SessionSql};
 pub use settings::{Settings, TlsMode, open, open_as};
 pub use sharing::Sharing;
-#[doc(hidden)]
 pub use sql::token as sql_token;
 pub use step::{EndedStep, IsOpen, SqlStep};
 pub use trial::try_branch;

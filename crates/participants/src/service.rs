@@ -14,12 +14,9 @@ mod simulated;
 pub(crate) mod valid_json;
 
 pub use oauth2::OAuth2Settings;
-#[doc(hidden)]
 pub use request::item_id;
 pub use request::{check_call, check_rendered_call, function_key, idempotency_key, uuid_key};
-#[doc(hidden)]
 pub use response::ServiceResponse;
-#[doc(hidden)]
 pub use simulated::check_sendable;
 
 use std::{borrow::Cow, path::PathBuf, sync::Arc, time::Duration};
@@ -102,7 +99,6 @@ pub struct LaterReply {
 }
 
 /// What sets a call apart from the usual ones.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct CallOptions {
     /// Given if the service may answer 202, and reply later.
@@ -134,7 +130,6 @@ pub struct ServiceSettings {
     /// Sent with every call; may hold secrets.
     pub headers: Vec<(String, String)>,
     /// Which of them are secret, and which are not.
-    #[doc(hidden)]
     pub header_secrecy: HeaderSecrecy,
     /// The key that signs calls, at least 16 bytes; unsigned if absent.
     pub signing_secret: Option<Secret>,
@@ -155,13 +150,11 @@ pub struct ServiceSettings {
     /// chosen.
     pub has_default_timeout: bool,
     /// The proxy for its calls and its token endpoint.
-    #[doc(hidden)]
     pub proxy: Option<OutboundProxy>,
 }
 
 impl ServiceSettings {
     /// Tells the operator whose values the outputs of this resource will lack.
-    #[doc(hidden)]
     pub fn log_secret_headers(&self, resource: &str) {
         let headers = self.header_secrecy.secret_names(&self.headers).join(", ");
         if !headers.is_empty() {
@@ -210,7 +203,6 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
 }
 
 /// The adapter of a service.
-#[doc(hidden)]
 pub struct Service {
     caller: Caller,
     tokens: Option<AccessTokens>,

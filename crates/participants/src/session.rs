@@ -52,7 +52,6 @@ pub(crate) const TAKEN: &str = "Handfast: another connection has this branch";
 
 /// The statements of a session branch. None has parameters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SessionSql {
     /// The dialect: `postgres` or `mysql`.
     pub database: &'static str,
@@ -76,7 +75,6 @@ pub(crate) fn not_taken() -> Refusal {
 
 /// Who has prepared a transaction under the id of a branch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Preparer {
     /// A node, in a connection of its own.
     Node,

@@ -41,7 +41,6 @@ const NO_ROWS: &str = "{}";
 
 /// One try of a step's do or undo, or of a delivery, in a database.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct SqlStep {
     /// The branch. Its id alone says whether the step is done; the statements have no part in that.
     pub branch: Branch,

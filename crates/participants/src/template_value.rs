@@ -23,7 +23,6 @@ const TIMESTAMP: &str = "timestamp";
 /// [`Param`] cannot get more variants without breaking its users, so this travels as a list that
 /// begins with an output. Requests cannot contain such a list, and it is never stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TemplateValue<'a> {
     /// A list or an object, as JSON.
     Json(&'a str),

@@ -1,6 +1,6 @@
 //! The storage of a cluster: everything that a node keeps, in a replicated PostgreSQL.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! The store decides who may write; clocks decide only when to take over. Every write is a numbered
 //! batch of one partition. It is accepted only in the owner's epoch and after the owner's previous

@@ -7,7 +7,6 @@ use handfast_participants::{Secret, TlsMode};
 
 /// The settings of a store. Begin with [`StoreSettings::new`].
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct StoreSettings {
     /// `postgres://user@host:port/database`. Of several hosts, the primary is used.
     pub url: String,

@@ -186,7 +186,6 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
 
     /// Keeps the timers that follow skipped time from firing, for this long from now. It replaces
     /// an earlier hold, so zero lets them fire.
-    #[doc(hidden)]
     pub fn hold_timers(&self, time: Duration) {
         let mut queues = self.0.lock();
         queues.timers.held_until = (!time.is_zero()).then(|| Instant::now() + time);

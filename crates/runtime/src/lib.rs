@@ -1,6 +1,6 @@
 //! Runs any state machine over any log.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! 1. [`partition`]: machines of one kind, their log, and the turn. Step, append, sync, release.
 //! 2. [`driver`]: a partition on a thread of its own, with its queues and timers.

@@ -45,7 +45,6 @@ pub(crate) fn own_rules(branch: &mut Branch) -> &mut Responses {
 
 /// The `request` of a run, with those default rules too that do not apply to its branches; `None`
 /// if all apply. They are part of the run's fingerprint, since an earlier release applied them.
-#[doc(hidden)]
 pub fn with_all_default_rules(
     definition: &SagaDefinition,
     request: &BeginTransaction,

@@ -26,13 +26,12 @@ use parking_lot::Mutex;
 
 pub use self::value::ABSENT_FIELDS;
 use self::{evaluate::Run, tree::Node, value::Value};
-use crate::{frozen::grounds::Grounds, long_texts::LongTexts};
+use crate::{guesses::grounds::Grounds, long_texts::LongTexts};
 
 /// The maximum length of an expression, in bytes.
 pub const EXPRESSION_BYTES_MAX: usize = 2048;
 /// With an output of this name, texts that are amounts are joined and compared as any other texts.
 /// No branch can have it.
-#[doc(hidden)]
 pub const AMOUNTS_AS_TEXTS: &str = "amounts(texts)";
 /// The maximum number of steps of an evaluation.
 const STEPS_MAX: usize = 500_000;
@@ -85,7 +84,6 @@ pub struct Read {
 
 /// How the expression of a template is evaluated.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct TemplateOptions {
     /// Whether a field or item that is not there gives no value, instead of an error.
     pub is_optional: bool,
@@ -95,7 +93,6 @@ pub struct TemplateOptions {
 
 /// What the expression of a template gives.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Calculated {
     /// Its value.
     Json(String),
@@ -135,7 +132,6 @@ impl Expression {
     }
 
     /// As [`Self::compile`], for an expression of any type.
-    #[doc(hidden)]
     pub fn compile_value(text: &str) -> Result<Arc<Self>, String> {
         if let Some(known) = KEPT.lock().by_text.get(text) {
             return Ok(Arc::clone(known));
@@ -162,13 +158,11 @@ impl Expression {
     }
 
     /// What it reads of `response(step)`, with the name of the step as root.
-    #[doc(hidden)]
     pub fn response_reads(&self) -> &[Read] {
         &self.response_reads
     }
 
     /// The same for `refusal(step)` and `refused(step)`.
-    #[doc(hidden)]
     pub fn refusal_reads(&self) -> &[Read] {
         &self.refusal_reads
     }
@@ -184,13 +178,11 @@ impl Expression {
     }
 
     /// Whether it calls `urlDecode`.
-    #[doc(hidden)]
     pub fn decodes_urls(&self) -> bool {
         self.decodes_urls
     }
 
     /// Whether its value is the result of `join`.
-    #[doc(hidden)]
     pub fn is_joined_list(&self) -> bool {
         matches!(self.root, Node::Call(functions::Function::Join, _))
     }
@@ -212,7 +204,7 @@ impl Expression {
         self.run(input, outputs, STEPS_MAX).map_err(|stop| stop.explained(STEPS_MAX))
     }
 
-    /// As [`Self::evaluate`], as a rule for a response: see [`crate::frozen::null_fields`].
+    /// As [`Self::evaluate`], as a rule for a response: see [`crate::guesses::null_fields`].
     pub(crate) fn evaluate_rule(
         &self,
         input: &str,
@@ -231,7 +223,6 @@ impl Expression {
     ///
     /// # Errors
     /// As for [`Self::evaluate`].
-    #[doc(hidden)]
     pub fn json(&self, input: &str, outputs: &[(&str, &str)]) -> Result<Option<String>, String> {
         self.calculate(input, outputs, TemplateOptions::default()).map(Calculated::json)
     }
@@ -240,7 +231,6 @@ impl Expression {
     ///
     /// # Errors
     /// As for [`Self::evaluate`].
-    #[doc(hidden)]
     pub fn calculate(
         &self,
         input: &str,
@@ -254,7 +244,6 @@ impl Expression {
     ///
     /// # Errors
     /// As for [`Self::evaluate`].
-    #[doc(hidden)]
     pub fn long_json(
         &self,
         input: &str,
@@ -341,7 +330,6 @@ impl Stop {
 }
 
 /// The name under which the response of a step is among the outputs. No branch can have it.
-#[doc(hidden)]
 pub fn response_name(step: &str) -> String {
     format!("response({step})")
 }
@@ -351,7 +339,6 @@ fn step_of_response(name: &str) -> Option<&str> {
 }
 
 /// The same for the refusal after which a run went on.
-#[doc(hidden)]
 pub fn refusal_name(step: &str) -> String {
     format!("refusal({step})")
 }
@@ -361,7 +348,6 @@ fn step_of_refusal(name: &str) -> Option<&str> {
 }
 
 /// The same for whether a step was done.
-#[doc(hidden)]
 pub fn ran_name(step: &str) -> String {
     format!("ran({step})")
 }
@@ -371,7 +357,6 @@ fn step_of_ran(name: &str) -> Option<&str> {
 }
 
 /// The same for the result of a step's job. If it is not given, it is the step's output.
-#[doc(hidden)]
 pub fn result_name(step: &str) -> String {
     format!("result({step})")
 }

@@ -17,7 +17,6 @@ const ATTRIBUTES: [&str; 8] =
 ///
 /// # Errors
 /// What is wrong with the first bad one.
-#[doc(hidden)]
 pub fn check_header_names<'a>(
     names: impl IntoIterator<Item = &'a String>,
     format: MessageFormat,

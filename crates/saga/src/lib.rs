@@ -1,6 +1,6 @@
 //! Sagas: reads, checks, runs and draws their definitions.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! Everything is pure: text and wire types in, wire types and text out. The node and the command
 //! line use the same functions, so they report the same about a definition.
@@ -9,41 +9,30 @@ mod begin;
 mod check;
 mod conditions;
 mod defaults;
-#[doc(hidden)]
 pub mod digits;
-#[doc(hidden)]
 pub mod durations;
-#[doc(hidden)]
 pub mod edition;
 mod expression;
 mod fallbacks;
 mod fields;
-mod frozen;
-#[doc(hidden)]
 pub mod functions;
 mod gid_uses;
 mod graph;
+mod guesses;
 mod headers;
-#[doc(hidden)]
 pub mod items;
-#[doc(hidden)]
 pub mod labels;
-#[doc(hidden)]
 pub mod limits;
 mod lint;
-#[doc(hidden)]
 pub mod long_texts;
 mod messages;
 mod number_text;
 mod order;
 mod parse;
 mod pauses;
-#[doc(hidden)]
 pub mod queues;
-#[doc(hidden)]
 pub mod responses;
 mod schema;
-#[doc(hidden)]
 pub mod signals;
 mod starts;
 pub mod template;
@@ -53,17 +42,13 @@ pub mod words;
 pub use begin::{begin, begin_as_sent};
 pub use check::{known, validate, without_kind};
 pub use conditions::foresee;
-#[doc(hidden)]
 pub use defaults::{expanded, with_all_default_rules};
-#[doc(hidden)]
 pub use expression::{
     ABSENT_FIELDS, AMOUNTS_AS_TEXTS, ran_name, refusal_name, response_name, result_name,
 };
 pub use expression::{EXPRESSION_BYTES_MAX, Expression, Read};
-#[doc(hidden)]
 pub use fallbacks::REASON;
 pub use fields::{Fault, check_branch, check_together, is_plain};
-#[doc(hidden)]
 pub use gid_uses::gid_uses;
 pub use graph::{graph, graph_of};
 pub use headers::check_header_names;
@@ -73,13 +58,10 @@ pub use order::{BRANCHES_MAX, Misplaced, Order, kind_word};
 pub use parse::{
     Format, Unreadable, is_kept, json, parse, parse_as, request, text, texts_by_schema, why_not,
 };
-#[doc(hidden)]
 pub use pauses::{pausing_at_faults, pausing_steps};
 pub use schema::{Schema, parts};
-#[doc(hidden)]
 pub use starts::{SAGAS, START, gid_started_by, saga_started_by, started_saga};
 pub use time::{WAIT_MS_MAX, check_until, span, time_ms};
-#[doc(hidden)]
 pub use time::{check_duration, duration_text};
 
 use handfast_wire::{FindingLevel, SagaFinding};

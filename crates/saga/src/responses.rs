@@ -18,7 +18,7 @@ pub use self::polls::{FirstResponse, PollRules, first_response};
 use crate::{
     AMOUNTS_AS_TEXTS, Expression, Fault, Read,
     fields::calls,
-    frozen::{evidence, failure_words::reports_failure},
+    guesses::{evidence, failure_words::reports_failure},
     order::kind,
     quoted,
 };
@@ -66,17 +66,14 @@ pub trait Response {
     /// Its body, as JSON.
     fn body(&self) -> String;
     /// Whether its rules compare texts that are amounts as any other texts.
-    #[doc(hidden)]
     fn takes_amounts_as_texts(&self) -> bool {
         false
     }
     /// Whether it is the response to a poll, whose errors are not those of the job.
-    #[doc(hidden)]
     fn is_poll(&self) -> bool {
         false
     }
     /// Whether it may say that an earlier request with the same idempotency key was taken.
-    #[doc(hidden)]
     fn may_be_about_key(&self) -> bool {
         false
     }

@@ -24,7 +24,6 @@ impl Schema {
     ///
     /// # Errors
     /// Why the schema is not valid.
-    #[doc(hidden)]
     pub fn compile_stored(definition: &SagaDefinition) -> Result<Self, SagaFinding> {
         Self::compile(definition, handfast_schema::Schema::stored)
     }
@@ -33,7 +32,6 @@ impl Schema {
     ///
     /// # Errors
     /// The schema is not valid, or too large.
-    #[doc(hidden)]
     pub fn compile_new(definition: &SagaDefinition) -> Result<Self, SagaFinding> {
         Self::compile(definition, handfast_schema::Schema::new)
     }
@@ -54,7 +52,6 @@ impl Schema {
     }
 
     /// Whether an input may get fields that it does not have.
-    #[doc(hidden)]
     pub fn has_defaults(&self) -> bool {
         self.with_defaults.is_some()
     }
@@ -72,7 +69,6 @@ impl Schema {
     }
 
     /// The parts of an input that do not fit, once it has its defaults.
-    #[doc(hidden)]
     pub fn field_errors(&self, mut input: Value) -> Vec<FieldError> {
         let Some(schema) = self.compiled.as_ref().filter(|_| input.is_object()) else {
             return Vec::new();

@@ -149,7 +149,6 @@ pub fn accepts(accept: &str, signal: &str, data: &str, input: &str) -> Result<bo
 ///
 /// # Errors
 /// As for [`accepts`].
-#[doc(hidden)]
 pub fn accepts_with(
     accept: &str,
     (signal, data): (&str, &str),

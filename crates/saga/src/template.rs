@@ -11,7 +11,6 @@ use handfast_wire::{
 };
 use serde_json::Value;
 
-#[doc(hidden)]
 pub use self::{
     body::{BodyType, BodyValue, EmbeddedJson, FormFields, TextBody, is_graphql, percent_encoded},
     segments::{GID, Placeholder, Segment, placeholders, segments},
@@ -21,7 +20,6 @@ use crate::{
     items::{INDEX, ITEM},
     messages::messages_of,
 };
-#[doc(hidden)]
 pub use crate::{
     expression::{Calculated, TemplateOptions},
     number_text::without_exponent,
@@ -76,7 +74,6 @@ pub fn uses(branch: &Branch) -> Result<Vec<Use<'_>>, (&'static str, String)> {
 ///
 /// # Errors
 /// As for [`uses`].
-#[doc(hidden)]
 pub fn uses_among<'a>(
     branch: &'a Branch,
     is_branch: &dyn Fn(&str) -> bool,
@@ -113,7 +110,6 @@ pub fn uses_among<'a>(
 }
 
 /// The expressions in the conditions and templates of a branch, with their fields.
-#[doc(hidden)]
 pub fn expressions(branch: &Branch) -> Vec<(&'static str, Arc<Expression>)> {
     let texts = texts(branch);
     if texts.is_empty() && !has_conditions(branch) && branch.statements().next().is_none() {
@@ -176,7 +172,6 @@ pub(crate) fn of_parameter(parameter: &Value) -> Option<Placeholder<'_>> {
 }
 
 /// Finds a parameter of a step in a request that a definition would fill in. Returns its field.
-#[doc(hidden)]
 pub fn parameter_like_template<'a>(
     branch: &'a Branch,
     branches: &[Branch],
@@ -232,7 +227,6 @@ pub fn names_in(json: &str) -> impl Iterator<Item = (Range<usize>, Name<'_>)> {
 }
 
 /// The template at a place that [`names_in`] gives; `None` if its root can be no branch.
-#[doc(hidden)]
 pub fn placeholder_at(json: &str, place: Range<usize>) -> Option<Placeholder<'_>> {
     let placeholder = Placeholder::whole(&json[place.start + 1..place.end - 1])?;
     placeholder.optional_name().or(placeholder.name()).map(|_| placeholder)

@@ -1,6 +1,6 @@
 //! Schemas of JSON data, and everything that decides something about them. There is no I/O here.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! Read in this order:
 //!
@@ -63,7 +63,6 @@ mod step;
 mod types;
 mod version;
 
-#[doc(hidden)]
 pub use compare::examples;
 pub use data::Pointer;
 pub use schema::{QUICK_STEPS_MAX, SHOWN_MAX, Schema, parts, shortened};

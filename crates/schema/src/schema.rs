@@ -205,7 +205,6 @@ impl Schema {
 
     /// The errors of [`Schema::check`] that have a place in the value. `each` gets its JSON
     /// pointer, the name of a required field that is missing there, and the message.
-    #[doc(hidden)]
     pub fn field_errors<T>(
         &self,
         value: &Value,

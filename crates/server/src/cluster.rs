@@ -54,7 +54,6 @@ const LINGER: Duration = Duration::from_millis(300);
 
 /// Why a node of a cluster did not start, or ended with an error.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ClusterError {
     /// A setting cannot be used. Nothing has happened.
     #[error("`{key}`: {problem}")]

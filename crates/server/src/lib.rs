@@ -1,6 +1,6 @@
 //! The servers of Handfast: the API of a node, the proxy and the shard.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! The node itself is [`handfast_node`]. This crate reads a request, calls the node, and answers.
 

@@ -38,7 +38,6 @@ pub enum ServeError {
 
 /// Why a node that was open already was not served, or ended with an error.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ServeNodeError {
     /// It cannot listen. The node is still open.
     #[error(transparent)]
@@ -76,7 +75,6 @@ pub async fn serve_reloading(
 ///
 /// # Errors
 /// As for [`serve`].
-#[doc(hidden)]
 pub async fn serve_for_development(
     reloader: Reloader,
     shutdown: impl Future<Output = ()>,

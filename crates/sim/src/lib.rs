@@ -1,6 +1,6 @@
 //! Simulation and model checking of the production machines.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! [`mod@walk`] takes random schedules of large worlds, [`check`] takes every schedule of a small
 //! one, and the [`lab`] measures commit protocols and locks in virtual time. All of them drive the

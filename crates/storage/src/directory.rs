@@ -274,7 +274,6 @@ fn check_usable(path: &Path) -> Result<(), LogError> {
 }
 
 /// The collection [`Collection::State`] of a directory that is not opened. It is only for reading.
-#[doc(hidden)]
 pub fn state_documents(data_dir: &Path) -> Arc<dyn Documents> {
     let files = documents(data_dir, Collection::State);
     files.close();

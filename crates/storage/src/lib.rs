@@ -1,6 +1,6 @@
 //! Everything that a node of Handfast stores, behind one contract.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! 1. [`Storage`]: the contract. It hands out logs, event stores and documents by name.
 //! 2. [`Directory`]: a data directory. No other code knows its layout.

@@ -1,6 +1,6 @@
 //! Starts, kills and disturbs processes, for tests and benchmarks.
 //!
-//! Applications need only `handfast-client` or `handfast-embedded`. Hidden items here may change.
+//! Applications need only `handfast-client` or `handfast-embedded`. Any item here may change.
 //!
 //! A [`Process`] ends when it is dropped. A [`Node`] is a server that can be killed and started
 //! again. A [`Relay`] is a network that fails on demand. None of them needs an async runtime.

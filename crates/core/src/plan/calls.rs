@@ -178,7 +178,6 @@ impl Call {
 /// The driver evaluates them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Responses {
     /// The call has succeeded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -196,7 +195,6 @@ pub struct Responses {
 
 /// How the result of a step is fetched, once its service has answered that it is in progress.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Poll {
     /// The request, which then replaces the do.
     pub call: Call,

@@ -18,7 +18,6 @@ use super::{
 
 /// What a check of a configuration has found.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Checked {
     /// A node does not start with any of these.
     pub errors: Vec<Remark>,
@@ -28,7 +27,6 @@ pub struct Checked {
 
 /// An error or a warning. It has no secret.
 #[derive(Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Remark {
     /// The file, if the setting is there or is missing there.
     pub file: Option<String>,

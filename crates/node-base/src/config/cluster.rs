@@ -17,7 +17,6 @@ const NAME_BYTES_MAX: usize = 255;
 
 /// The settings of a node that has a store instead of a data directory.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ClusterConfig {
     /// The store.
     pub store: StoreConfig,
@@ -31,7 +30,6 @@ pub struct ClusterConfig {
 
 /// The settings of a store.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct StoreConfig {
     /// The address.
     pub url: Hidden,

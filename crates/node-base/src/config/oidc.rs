@@ -40,7 +40,6 @@ const EDITABLE_CLAIMS: [&str; 16] = [
 
 /// Whose JWTs the API accepts, and what they allow.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Oidc {
     /// Its name in `auth.issuers`; `None` for `auth.oidc`.
     pub name: Option<String>,
@@ -80,7 +79,6 @@ pub struct Oidc {
 
 /// How a client sends its secret to the issuer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ClientAuth {
     /// In the header `Authorization`.
     Basic,
@@ -90,7 +88,6 @@ pub enum ClientAuth {
 
 /// The rights of whoever has one of some values in a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Grant {
     /// The values.
     pub values: Vec<String>,

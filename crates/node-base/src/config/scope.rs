@@ -93,7 +93,6 @@ impl Scope {
     }
 
     /// Whether the token has this saga in its list. `saga` may have its version.
-    #[doc(hidden)]
     pub fn lists_saga(&self, saga: Option<&str>) -> bool {
         let name = saga.map(|saga| saga.rsplit_once('@').map_or(saga, |(name, _)| name));
         self.sagas().zip(name).is_some_and(|(all, name)| all.iter().any(|one| one == name))
@@ -101,7 +100,6 @@ impl Scope {
 
     /// Whether the token's own text may name all of these. That of a wait is empty. A token without
     /// resources does not even get what names none: an open transaction of others begins so.
-    #[doc(hidden)]
     pub fn has_resources<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> bool {
         !self.resources().is_some_and(<[String]>::is_empty)
             && names.into_iter().all(|name| name.is_empty() || self.has_resource(name))

@@ -34,7 +34,6 @@ pub struct Source {
 }
 
 /// A configuration, with what is needed to tell it from a later one.
-#[non_exhaustive]
 pub struct Loaded {
     /// The settings.
     pub config: Config,

@@ -15,7 +15,6 @@ const PAUSES_MS: (u64, u64) = (200, 51_200);
 
 /// The streams and groups of the subscription with this name.
 #[derive(Clone, Copy)]
-#[doc(hidden)]
 pub struct SubscriptionStore<'a>(pub &'a str);
 
 impl SubscriptionStore<'_> {
@@ -54,6 +53,7 @@ impl SubscriptionStore<'_> {
         (retry.first_ms, retry.cap_ms) == PAUSES_MS
     }
 
+    /// Whether the stream has the held messages of a subscription.
     pub fn is_held_stream(stream: &str) -> bool {
         stream.starts_with(HELD_PREFIX)
     }
@@ -74,6 +74,7 @@ impl SubscriptionStore<'_> {
         Ok(())
     }
 
+    /// The name of the subscription to which a group or its spare belongs.
     pub fn without_spare_suffix(group: &str) -> &str {
         group.strip_suffix(SPARE_SUFFIX).unwrap_or(group)
     }

@@ -47,10 +47,8 @@ pub struct Subscription {
     /// What is done with each message.
     pub action: Action,
     /// Where a broker's messages have their attributes.
-    #[doc(hidden)]
     pub attributes: Attributes,
     /// How a relay writes its messages.
-    #[doc(hidden)]
     pub relayed: Relayed,
 }
 

@@ -27,19 +27,14 @@ pub struct Traces {
     headers: Vec<(String, Hidden)>,
     ca_file: Option<PathBuf>,
     /// What describes the node in every span, such as `service.name`.
-    #[doc(hidden)]
     pub attributes: BTreeMap<String, String>,
     /// The share of traces that are sampled.
-    #[doc(hidden)]
     pub ratio: f64,
     /// Whether a caller's flag decides instead of the ratio.
-    #[doc(hidden)]
     pub follows_caller: bool,
     /// Most time for one request to the collector.
-    #[doc(hidden)]
     pub timeout: Duration,
     /// Most time that a span waits for others.
-    #[doc(hidden)]
     pub delay: Duration,
 }
 
@@ -80,7 +75,6 @@ impl Traces {
 
     /// The connection to the collector, which is not made yet, with the path and headers of its
     /// requests. An error has the wrong setting and the cause.
-    #[doc(hidden)]
     pub fn collector(&self) -> Result<(Caller, String, HeaderMap), (&'static str, String)> {
         let wrong = |why: &str| ("traces.endpoint", why.to_owned());
         let uri: Uri = self.endpoint.expose().parse().map_err(|_| wrong("not an address"))?;

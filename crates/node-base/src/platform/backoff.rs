@@ -17,6 +17,7 @@ impl Default for Backoff {
 }
 
 impl Backoff {
+    /// Begins with the shortest pause.
     pub fn new() -> Self {
         Self(FIRST)
     }
@@ -26,6 +27,7 @@ impl Backoff {
         self.0
     }
 
+    /// Sleeps, and doubles the next pause up to its limit.
     pub async fn wait(&mut self) {
         tokio::time::sleep(self.0).await;
         self.0 = LONGEST.min(2 * self.0);

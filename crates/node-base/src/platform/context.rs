@@ -75,7 +75,6 @@ pub struct Unlimited;
 impl Permit for Unlimited {}
 
 /// Gives a request a gid if it has none. Returns whether no earlier transaction can have its gid.
-#[doc(hidden)]
 pub fn fill_gid(gid: &mut Option<String>, scope: &Scope, permit: &dyn Permit) -> bool {
     if gid.is_some() {
         return false;

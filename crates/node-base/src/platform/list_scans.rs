@@ -53,6 +53,7 @@ struct CachedScan {
 }
 
 impl Scans {
+    /// `has_many_writers` tells whether other nodes write to the log too.
     pub fn new(has_many_writers: bool) -> Self {
         Self { has_many_writers, ..Self::default() }
     }

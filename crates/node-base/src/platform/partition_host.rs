@@ -55,7 +55,6 @@ impl<M: Machine> Recovered<M> {
 
     /// Loads only the unfinished machines that `open` names. The others stay in the log until they
     /// get an input.
-    #[doc(hidden)]
     pub fn open_only(
         log: Box<dyn NodeLog>,
         open: &[Arc<str>],
@@ -69,7 +68,6 @@ impl<M: Machine> Recovered<M> {
 
     /// In a spread cluster, makes the partition serve no block (hash slot) until it adopts some.
     /// Does nothing elsewhere.
-    #[doc(hidden)]
     pub fn begin_without_blocks(&mut self, of: &Ownership) -> Result<(), LogError> {
         let Some(members) = of.members() else { return Ok(()) };
         self.partition.give_up(Blocks::ALL, members.spread.now_ms()).map(drop)
@@ -102,7 +100,6 @@ impl<M: Machine> Recovered<M> {
 }
 
 /// The time of day for a partition. The nodes of a storage that is spread all follow its clock.
-#[doc(hidden)]
 pub fn clock_of(ownership: &Ownership) -> Clock {
     let spread = ownership.members().map(|members| Arc::clone(&members.spread));
     spread.map_or_else(Clock::default, |spread| Clock::reading(move || spread.now_ms()))
@@ -123,7 +120,6 @@ fn lease_clock<R: serde::de::DeserializeOwned>(
 
 /// As [`Driver::ask`], for a job that only reads. It does not wait for a store that is down: the
 /// partition then counts as full.
-#[doc(hidden)]
 pub async fn ask<M: Machine, T: Send + 'static>(
     ownership: &Ownership,
     driver: &Driver<M>,
@@ -133,7 +129,6 @@ pub async fn ask<M: Machine, T: Send + 'static>(
 }
 
 /// Waits for a job that only reads, unless the store is down.
-#[doc(hidden)]
 pub async fn while_available<T>(
     ownership: &Ownership,
     job: impl Future<Output = Result<T, NotTaken>>,

@@ -55,6 +55,7 @@ impl Hold {
         self
     }
 
+    /// The name of the log to which the hold applies.
     pub fn name(&self) -> &'static str {
         self.name
     }
@@ -72,6 +73,7 @@ impl Hold {
         (self.loss > 0).then_some(self.loss / 1_000)
     }
 
+    /// Whether requests are refused now.
     pub fn is_on(&self) -> bool {
         self.is_on.load(Ordering::Relaxed) && self.lost_at_ms().is_some()
     }

@@ -60,6 +60,7 @@ pub struct BusinessKey {
 }
 
 impl BusinessKey {
+    /// The key of the work whose first try has the gid `first`.
     pub fn new(first: &str) -> Self {
         // A name that is too long to be a gid must not become valid by being shortened.
         let is_long =
@@ -96,6 +97,7 @@ impl BusinessKey {
         self.first.get(..KEPT_PREFIX_BYTES).filter(|_| self.short.as_ref() == Some(&self.first))
     }
 
+    /// The gid of a try. The first has the number 1.
     pub fn gid(&self, number: usize) -> String {
         let base = match &self.short {
             _ if number == 1 => return self.first.clone(),

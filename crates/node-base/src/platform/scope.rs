@@ -8,7 +8,6 @@ mod hide;
 mod lists;
 mod text;
 
-#[doc(hidden)]
 pub use self::hide::HIDDEN;
 pub use self::hide::Hide;
 pub use crate::config::Scope;
@@ -39,7 +38,7 @@ impl Scope {
         Err(self.no_resource(format!("`{field}`: {name:?} is not among the token's resources")))
     }
 
-    #[doc(hidden)]
+    /// The refusal of a resource outside the scope, with a cure that names what is allowed.
     pub fn no_resource(&self, detail: String) -> Problem {
         let resources = self.resources().unwrap_or_default();
         let cure = match (resources, self.sagas()) {

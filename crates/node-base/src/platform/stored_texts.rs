@@ -10,18 +10,26 @@ use std::{fmt::Display, ops::Range};
 /// be hidden only in these phrases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GidPhrase {
+    /// Names the transaction that holds a row for which others are queued.
     RowHolder,
+    /// Names the holder of a lock in a database.
     DatabaseLockHolder,
+    /// Names the holder of a resource's lock.
     ResourceLockHolder,
+    /// Names a transaction whose commit is not yet applied at a resource.
     PendingCommit,
+    /// Names a transaction that is in doubt or mixed at a resource.
     InDoubt,
+    /// The cure that goes with [`Self::InDoubt`].
     InDoubtCure,
+    /// Names the transaction of an earlier delivery with the same order key.
     EarlierDelivery,
     /// `handfast-participants` writes it.
     ForeignMark,
 }
 
 impl GidPhrase {
+    /// Every phrase, so that a text can be searched for all of them.
     pub const ALL: [Self; 8] = [
         Self::RowHolder,
         Self::DatabaseLockHolder,
@@ -113,6 +121,7 @@ impl FailureKind {
         }
     }
 
+    /// The stored text of a failure of this kind.
     pub fn write(self, cause: &str) -> String {
         [self.prefix(), cause].concat()
     }
@@ -125,10 +134,15 @@ impl FailureKind {
 
 /// The values of a timeline entry's `what` on which the node decides.
 pub mod timeline_kind {
+    /// A branch has begun to wait.
     pub const WAITS: &str = "waits";
+    /// A service has accepted a call, and will reply later.
     pub const ACCEPTED_FOR_LATER: &str = "accepted for later";
+    /// A step waits for an operator.
     pub const PAUSED: &str = "paused";
+    /// A signal has arrived.
     pub const SIGNAL: &str = "signal";
+    /// The transaction's outcome is an abort.
     pub const DECIDED_TO_ABORT: &str = "decided to abort";
 }
 

@@ -45,7 +45,6 @@ impl Tasks {
 
     /// As [`Tasks::spawn`], for a small task on a request's path. It saves an allocation, and
     /// costs about 30 KB of unoptimised code for each type of future.
-    #[doc(hidden)]
     pub fn spawn_unboxed(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         let tasks = self.clone();
         self.0.group.spawn_abortable(AssertUnwindSafe(task).catch_unwind().map(move |ended| {

@@ -23,7 +23,6 @@ mod store;
 mod waits;
 
 pub use code::Code;
-#[doc(hidden)]
 pub use code::NEW_GID_CLAUSE;
 pub(crate) use code::clause;
 pub use events::*;

@@ -28,8 +28,11 @@ type Fields<'a> = BTreeMap<String, &'a RawValue>;
 /// How one message is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MessageForm {
+    /// How the event's attributes and data are laid out.
     pub format: MessageFormat,
+    /// The key at the broker, if the message has one.
     pub key: Option<String>,
+    /// Further headers, as names and values.
     pub headers: Vec<(String, String)>,
 }
 

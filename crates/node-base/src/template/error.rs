@@ -13,6 +13,7 @@ pub enum TemplateError {
     Value {
         /// The first part of the name: a branch, or `input`.
         root: String,
+        /// What is wrong with the value.
         message: String,
     },
     /// The filled text is too long. The message quotes the template.

@@ -18,6 +18,7 @@ pub enum Strictness {
 }
 
 impl Strictness {
+    /// The rules under which the run began.
     pub fn of_run(terms: &Terms) -> Self {
         if terms.strict_values { Self::Strict } else { Self::FirstRelease }
     }
@@ -28,6 +29,7 @@ impl Strictness {
         if is_marked { Self::FirstRelease } else { Self::Strict }
     }
 
+    /// The output that tells conditions to compare amounts as the first release did, if they must.
     pub fn as_output(self) -> Option<(String, Proof)> {
         (self == Self::FirstRelease).then(|| (AMOUNTS_AS_TEXTS.into(), Proof("true".into())))
     }

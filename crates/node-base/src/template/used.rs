@@ -26,6 +26,7 @@ pub struct PlanReads {
 }
 
 impl PlanReads {
+    /// Collects the values that the plan's templates and conditions read.
     pub fn in_plan(plan: &Plan) -> Self {
         let mut all = BTreeSet::new();
         let mut texts = Vec::new();

@@ -149,9 +149,10 @@ impl<'a> Values<'a> {
         expression: &Expression,
     ) -> Result<Calculated, String> {
         let outputs = Vec::from_iter(self.outputs.iter().map(|(name, it)| (&**name, &*it.0)));
-        let mut options = TemplateOptions::default();
-        options.is_optional = placeholder.is_optional();
-        options.takes_amounts_as_texts = self.strictness != Strictness::Strict;
+        let options = TemplateOptions {
+            is_optional: placeholder.is_optional(),
+            takes_amounts_as_texts: self.strictness != Strictness::Strict,
+        };
         // Values of users reach a library here. Its panic would come again after every restart.
         catch_unwind(AssertUnwindSafe(|| expression.calculate(self.input, &outputs, options)))
             .unwrap_or_else(|_| Err("the evaluator has failed".into()))

@@ -98,18 +98,28 @@ fn shortened(text: &str) -> Box<str> {
 
 /// A kind of call to a participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum CallKind {
+    /// Asks a branch to prepare and vote.
     Prepare,
+    /// Runs a branch's work and leaves it open, without preparing it.
     Hold,
+    /// Tells a branch to commit.
     Commit,
+    /// Tells a branch to roll back.
     Abort,
+    /// Does a step.
     Do,
+    /// Compensates a step.
     Undo,
+    /// Makes a delivery.
     Deliver,
+    /// Makes a reservation.
     Try,
+    /// Confirms a reservation.
     Confirm,
+    /// Cancels a reservation.
     Cancel,
+    /// Asks whether the caller's local transaction has committed.
     Ask,
     /// Only in timelines. Metrics count it as a do.
     Poll,

@@ -44,7 +44,6 @@ use super::{
 };
 pub use commands::{resolve, seen};
 pub(crate) use joins::{check_joined, ticket_hash, ticket_of};
-#[doc(hidden)]
 pub use plan::check_bodies;
 pub(crate) use responses::described as described_responses;
 pub use rules::{check_times, rules_of};
@@ -109,7 +108,6 @@ impl Rules {
     ///
     /// # Errors
     /// The first error. Nothing has happened.
-    #[doc(hidden)]
     pub fn check_request(
         &self,
         mut request: BeginTransaction,

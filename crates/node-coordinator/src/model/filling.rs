@@ -47,7 +47,6 @@ const WORKER_OUTAGE_MS: u64 = 7 * 24 * 3_600_000;
 
 /// The values that the calls of a branch may use now.
 #[derive(Clone, Default)]
-#[doc(hidden)]
 pub struct Filling {
     plan: Arc<Plan>,
     /// Outputs, by the names of their branches; then the other values that templates can name.
@@ -199,6 +198,7 @@ impl Filling {
         self.undone_before_fallback.contains(&branch)
     }
 
+    /// The position of the call's item, if the branch has `for_each`.
     pub fn item(&self) -> Option<ItemIndex> {
         self.item
     }

@@ -66,7 +66,6 @@ pub(crate) fn is_output_checked(plan: &Plan, branch: Index) -> bool {
 }
 
 /// An output that has just come, with the others that exist.
-#[doc(hidden)]
 pub struct NewOutput<'a> {
     known: &'a Known,
     plan: &'a Plan,
@@ -110,6 +109,7 @@ impl<'a> NewOutput<'a> {
         })
     }
 
+    /// The input and the outputs that templates can use.
     pub fn values(&self) -> Values<'_> {
         (&*self.plan.terms.input, &*self.outputs)
     }

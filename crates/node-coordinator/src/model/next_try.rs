@@ -28,7 +28,6 @@ use super::{marked_calls::is_function_path, requests::Begin};
 /// The feature that begins the tries of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[doc(hidden)]
 pub enum TryStarter {
     /// It parks its message after a permanent failure, and an operator can retry that.
     #[default]

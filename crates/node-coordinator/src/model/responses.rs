@@ -27,7 +27,6 @@ const PLAIN_202: &str = "no rule says what 202 means, so the call is not sent ag
     `responses: {done: [202]}` or `{in_progress: [202]}`, or give a step `poll` or `reply_within`";
 
 /// What a response means for the machine.
-#[doc(hidden)]
 pub struct Interpreted {
     /// `None` if the service has accepted the call, and replies later.
     pub reply: Option<Reply>,
@@ -36,10 +35,12 @@ pub struct Interpreted {
 }
 
 /// A response to the call of a branch.
-#[doc(hidden)]
 pub struct Received<'a> {
+    /// What the service has sent.
     pub response: &'a ServiceResponse<'a>,
+    /// The branch's position in the plan.
     pub branch: Index,
+    /// The values with which the call was filled in.
     pub filling: &'a Filling,
 }
 

@@ -53,8 +53,8 @@ pub(super) const MARKED_ROUTE: &str = "start-route";
 
 /// The values that are fixed when a start is added, so that a later deployment changes nothing.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct StartTerms {
+    /// The version of the saga that the run uses.
     pub version: u32,
     /// Whether another version was the last one then.
     pub is_older: bool,
@@ -83,16 +83,20 @@ impl StartTerms {
 
 /// A start whose templates are filled in.
 #[derive(Clone, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct SagaStart {
+    /// The saga's name, without a version.
     pub saga: String,
+    /// The gid of the new run.
     pub gid: String,
     /// As JSON, so that it has the same digits at every node.
     pub input: Option<String>,
     /// The version as the caller has written it.
     pub version: Option<u32>,
+    /// Labels that replace the definition's labels of the same names.
     pub labels: wire::Labels,
+    /// The prefix of the route whose responses the SDK marks, if there is one.
     pub marked_route: Option<String>,
+    /// What was fixed when the start was added.
     pub terms: StartTerms,
 }
 

@@ -63,7 +63,6 @@ pub struct Resource {
     /// The receiver of its messages, if it is a broker or the event store.
     pub(crate) receiver: Option<MessageReceiver>,
     /// The workers that take its calls, if it is a resource of workers.
-    #[doc(hidden)]
     pub workers: Option<Arc<Workers>>,
     pub(super) starts: Option<Arc<Starts>>,
     server: Option<ServerAddress>,

@@ -70,13 +70,18 @@ struct Streak {
 
 /// A transaction that was aborted by a fault. It has no message, since that may quote its input.
 #[derive(Clone, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct FailedRun {
+    /// The gid of the aborted transaction.
     pub gid: String,
+    /// When it aborted, in ms since 1970.
     pub at_ms: u64,
+    /// The saga that it ran, if any.
     pub saga: Option<String>,
+    /// The code of the abort's reason.
     pub code: String,
+    /// The branch that failed, if the reason names one.
     pub branch: Option<String>,
+    /// The resource of that branch.
     pub resource: Option<String>,
     /// Whether failures before it were forgotten.
     pub follows_more: bool,
@@ -84,11 +89,13 @@ pub struct FailedRun {
 
 /// The outcomes in a scope, at one coordinator or at all.
 #[derive(Default, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct RecentOutcomes {
-    /// These three are only filled for a scope that has lists.
+    /// How many transactions have committed since `since_ms`. These three fields are only filled
+    /// for a scope that has lists.
     pub committed: u64,
+    /// How many transactions have aborted since `since_ms`.
     pub aborted: u64,
+    /// When the counts begin, in ms since 1970.
     pub since_ms: u64,
     /// By [`Workload::name`]: when it last worked, and failures.
     streaks: BTreeMap<String, (u64, Vec<FailedRun>)>,

@@ -26,7 +26,6 @@ mod view;
 
 pub(crate) use self::needs::Needs;
 pub use self::service::Groups;
-#[doc(hidden)]
 pub use self::{
     loops::Seen,
     loss::LossVerdict,

@@ -197,7 +197,6 @@ impl Events {
     }
 
     /// The names of the streams that requests delete or cut from now on.
-    #[doc(hidden)]
     pub fn report_deletions(&self) -> mpsc::Receiver<String> {
         let (sender, names) = mpsc::channel(DELETIONS_MAX);
         *self.0.deletions.lock() = Some(sender);
@@ -245,7 +244,7 @@ impl Events {
         if self.0.is_closed.load(Relaxed) { Err(Closed) } else { Ok(&*self.0.store) }
     }
 
-    #[doc(hidden)]
+    /// The ranges of positions that the store has lost.
     pub fn gaps(&self) -> &Gaps {
         &self.0.gaps
     }

@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 /// [`KeyError::NotWritten`]. The nodes of a spread cluster exchange it, so its
 /// variants keep their names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[non_exhaustive]
 pub enum KeyError {
     /// The request cannot be taken as it is; the text says why.
     #[error("{0}")]

@@ -16,7 +16,6 @@ use super::service::Keys;
 impl Keys {
     /// Loads the running keys of blocks that were taken, and serves these blocks. If the log fails,
     /// the tasks get the failure.
-    #[doc(hidden)]
     pub async fn adopt(&self, members: &Members, blocks: Blocks) -> Result<(), NotTaken> {
         let tasks = &self.0.context.tasks;
         let spread = Arc::clone(&members.spread);
@@ -34,7 +33,6 @@ impl Keys {
 
     /// Writes and forgets the keys of these blocks. Requests that wait for a run have had no
     /// effect, so they are refused, and can be sent to the next holder.
-    #[doc(hidden)]
     pub async fn give_up(&self, blocks: Blocks) -> Result<(), NotTaken> {
         let left = self.0.machines.give_up(blocks).await?;
         self.0.armed.lock().retain(|name, _| !blocks.holds(name));

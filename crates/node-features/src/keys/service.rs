@@ -128,7 +128,7 @@ impl Keys {
         &self.0.context
     }
 
-    #[doc(hidden)]
+    /// Whether requests are refused because the keys' log has lost records.
     pub fn hold(&self) -> &Hold {
         &self.0.hold
     }
@@ -144,13 +144,11 @@ impl Keys {
     }
 
     /// When a run last ended with an unknown outcome, since the start.
-    #[doc(hidden)]
     pub fn last_unknown(&self) -> Option<Instant> {
         *self.0.last_unknown.lock()
     }
 
     /// Updates [`Keys::last_unknown`] with a time that a share of the cluster has reported.
-    #[doc(hidden)]
     pub fn note_unknown(&self, at: Instant) {
         let mut last = self.0.last_unknown.lock();
         *last = (*last).max(Some(at));

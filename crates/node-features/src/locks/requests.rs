@@ -84,7 +84,6 @@ impl Locks {
 
     /// Refuses to grant locks after a restore or data loss, since the lost records may have granted
     /// them to others.
-    #[doc(hidden)]
     pub fn check_hold(&self) -> Result<(), Problem> {
         match self.hold().is_on() {
             true => Err(on_hold()),

@@ -149,7 +149,7 @@ impl Locks {
         self.0.secret
     }
 
-    #[doc(hidden)]
+    /// Whether requests are refused because the locks' log has lost records.
     pub fn hold(&self) -> &Hold {
         &self.0.hold
     }
@@ -195,7 +195,6 @@ impl Locks {
     }
 
     /// Who holds a lock, for a request that did not get it.
-    #[doc(hidden)]
     pub async fn held(&self, lock: &Arc<str>, place: usize) -> Result<wire::LockHeld, NotAsked> {
         let name = Arc::clone(lock);
         let now = self.machines().now();
@@ -204,7 +203,6 @@ impl Locks {
     }
 
     /// Adds the feature's metrics.
-    #[doc(hidden)]
     pub fn register(&self, metrics: &mut Registry) {
         let Shared { granted, lost, waiting, .. } = &*self.0;
         metrics.register("locks_granted", "Answers that granted a lock", granted.clone());

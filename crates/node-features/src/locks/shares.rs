@@ -23,23 +23,30 @@ const LISTED_MAX: usize = 4_096;
 
 /// Takes the locks of a transaction that is about to begin.
 #[derive(Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct TakeLocks {
+    /// The transaction that will hold the locks.
     pub gid: String,
+    /// The start of the node, or the attempt of the share, that asks.
     pub asker: LockRequester,
+    /// The names of the locks.
     pub names: Vec<Arc<str>>,
+    /// How long to wait for them.
     pub wait: Duration,
 }
 
 /// The answer to [`TakeLocks`].
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[doc(hidden)]
 pub enum TakeLocksResponse {
+    /// All locks are granted.
     All(Vec<Held>),
+    /// Another holder still has this lock.
     Held(wire::LockHeld),
+    /// Waiting would be a deadlock.
     Deadlock(String),
+    /// Too many wait for this lock, or the node is stopping.
     Busy(Arc<str>),
+    /// The record of this lock is damaged.
     Damaged(Arc<str>),
     /// The owner is stopping or handing over. Its successor may find some of the locks granted.
     Interrupted,
@@ -53,6 +60,7 @@ impl Call for TakeLocks {
 }
 
 impl TakeLocks {
+    /// Runs at the owner, which has the locks.
     pub async fn at(self, locks: &Locks) -> Result<TakeLocksResponse, Problem> {
         let ownership = locks.ownership();
         ownership.check().await?;
@@ -77,8 +85,8 @@ pub type ByGid = Vec<(Box<str>, Vec<Held>)>;
 /// Releases leases. Each is named by its token, so a late call cannot release the locks of a later
 /// run of the same gid.
 #[derive(Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct ReleaseLocks {
+    /// The leases of each transaction.
     pub held: ByGid,
 }
 
@@ -89,6 +97,7 @@ impl Call for ReleaseLocks {
 }
 
 impl ReleaseLocks {
+    /// Runs at the owner, which has the locks.
     pub async fn at(self, locks: &Locks) -> Result<(), Problem> {
         locks.ownership().check().await?;
         self.held.iter().for_each(|(gid, held)| locks.release_of(gid, held));
@@ -99,15 +108,15 @@ impl ReleaseLocks {
 /// Lists the locks of transactions.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[doc(hidden)]
 pub enum ListLocks {
+    /// Those of the transaction with this gid.
     Of(Box<str>),
+    /// Those of all transactions in these blocks.
     In(Blocks),
 }
 
 /// The answer to [`ListLocks`].
 #[derive(Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Listed {
     pub held: ByGid,
     /// The blocks that did not fit.
@@ -123,6 +132,7 @@ impl Call for ListLocks {
 }
 
 impl ListLocks {
+    /// Runs at the owner, which has the locks.
     pub async fn at(self, locks: &Locks) -> Result<Listed, Problem> {
         locks.ownership().check().await?;
         let all = locks.holders().lock();

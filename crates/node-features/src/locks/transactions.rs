@@ -20,17 +20,18 @@ use super::service::Locks;
 
 /// A lock that a transaction holds.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Held {
+    /// The lock's name.
     pub lock: Arc<str>,
+    /// The fencing token of the lease.
     pub token: u64,
+    /// The start of the node, or the attempt of the share, that has asked for it.
     pub asker: LockRequester,
 }
 
 /// Identifies the start of a node, or the attempt of a cluster's share, that has asked for a
 /// transaction's locks. It is encoded in the name of the request, and so is stored in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct LockRequester {
     /// The start of the node, or the epoch of the share.
     pub epoch: u32,
@@ -57,7 +58,6 @@ impl LockRequester {
 pub(super) struct Holders(Mutex<HashMap<Box<str>, Vec<Held>>>);
 
 /// Locks for a transaction that has not begun. Dropped, they are released, unless it has begun.
-#[doc(hidden)]
 pub struct Taken {
     locks: Locks,
     gid: Box<str>,
@@ -108,7 +108,6 @@ impl Locks {
     /// together at most so long.
     ///
     /// This goes on if the returned future is dropped. The locks are then released.
-    #[doc(hidden)]
     pub async fn take(
         &self,
         gid: &str,
@@ -130,14 +129,12 @@ impl Locks {
     }
 
     /// The names of the locks that a transaction holds.
-    #[doc(hidden)]
     pub fn held_by(&self, gid: &str) -> Vec<String> {
         let held = self.holders().lock();
         held.get(gid).into_iter().flatten().map(|held| (*held.lock).into()).collect()
     }
 
     /// Releases the locks of a transaction that has ended everywhere.
-    #[doc(hidden)]
     pub fn ended(&self, gid: &str) {
         let held = self.holders().lock().remove(gid);
         for Held { lock, token, .. } in held.into_iter().flatten() {
@@ -159,7 +156,6 @@ impl Locks {
 
     /// After a start of the node: releases the locks of transactions that need none any more, by
     /// their gid and the start in which they began.
-    #[doc(hidden)]
     pub fn release_unneeded(&self, mut needs: impl FnMut(&str, u32) -> bool) {
         let all: Vec<_> = {
             let held = self.holders().lock();

@@ -226,7 +226,6 @@ impl Node {
     }
 
     /// Checks the outbox table of a resource; `None` if it has none.
-    #[doc(hidden)]
     pub async fn check_outbox(&self, resource: &str) -> Option<handfast_wire::Finding> {
         self.0.features.outboxes.check(resource).await
     }
@@ -339,7 +338,6 @@ impl Node {
     ///
     /// # Errors
     /// The text is empty or too long, or the node must not act.
-    #[doc(hidden)]
     pub async fn search_for(
         &self,
         text: &str,

@@ -14,7 +14,6 @@ impl Definitions {
     ///
     /// # Errors
     /// That version is not stored, or has other content.
-    #[doc(hidden)]
     pub async fn compare_as_shown(
         &self,
         name: &str,

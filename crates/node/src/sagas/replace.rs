@@ -10,13 +10,11 @@ const GIDS_MAX: usize = 10;
 impl Definitions {
     /// From now on, a changed definition replaces its version. Never call it in a cluster, whose
     /// shares read each version only once.
-    #[doc(hidden)]
     pub fn allow_replacing(&self) {
         self.sagas.allow_replacing();
     }
 
     /// Whether [`Definitions::allow_replacing`] was called.
-    #[doc(hidden)]
     pub fn allows_replacing(&self) -> bool {
         self.sagas.allows_replacing()
     }

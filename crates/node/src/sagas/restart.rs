@@ -88,7 +88,6 @@ impl Definitions {
     ///
     /// # Errors
     /// The try has not begun. After `unknown`, it may have.
-    #[doc(hidden)]
     pub async fn restart(
         &self,
         gid: &str,

@@ -111,7 +111,6 @@ impl Definitions {
     ///
     /// # Errors
     /// Nothing has happened, unless the code is `unknown`.
-    #[doc(hidden)]
     pub async fn start(
         &self,
         start: Start,

@@ -17,7 +17,6 @@ impl Definitions {
     ///
     /// # Errors
     /// The node must not act.
-    #[doc(hidden)]
     pub async fn suspensions(&self) -> Result<Vec<Suspension>, Problem> {
         self.ownership().check().await?;
         let mut all = self.sagas.suspensions();
@@ -34,7 +33,6 @@ impl Definitions {
     ///
     /// # Errors
     /// Nothing is suspended. After `not_written` or `bug_here`, it may be.
-    #[doc(hidden)]
     pub async fn suspend(
         &self,
         request: SuspensionRequest,
@@ -63,7 +61,6 @@ impl Definitions {
     ///
     /// # Errors
     /// Nothing is resumed. After `not_written` or `bug_here`, it may be.
-    #[doc(hidden)]
     pub async fn resume(
         &self,
         request: SuspensionRequest,

@@ -15,7 +15,6 @@ impl Definitions {
     ///
     /// # Errors
     /// It is not withdrawn. After `not_written` or `bug_here`, it may be.
-    #[doc(hidden)]
     pub async fn withdraw(
         &self,
         name: &str,
@@ -45,14 +44,12 @@ impl Definitions {
     ///
     /// # Errors
     /// There is no such version or no other one, or the node must not act.
-    #[doc(hidden)]
     pub async fn dry_withdraw(&self, name: &str, version: u32) -> Result<wire::SagaLine, Problem> {
         self.ownership().check_confirmed().await?;
         Ok(line_of(&[self.withdrawable(name, version)?]).expect("it has a version"))
     }
 
     /// The versions of a saga that the caller may see, also those that are withdrawn.
-    #[doc(hidden)]
     pub fn stored_versions(&self, name: &str) -> Vec<u32> {
         let all = self.sagas.versions(name).into_iter().map(|kept| kept.saga.definition.version);
         all.filter(|version| self.find(name, Some(*version)).is_ok()).collect()

@@ -135,7 +135,6 @@ impl Caller {
 
     /// Makes the calls go through a proxy, unless that lists their host as a direct one. A response
     /// that is the proxy's own becomes a [`CallError`].
-    #[doc(hidden)]
     #[must_use]
     pub fn through(mut self, proxy: Option<&OutboundProxy>) -> Self {
         self.pool.connector.proxy = proxy.filter(|it| it.is_for(&self.pool.address)).cloned();

@@ -3,7 +3,7 @@
 //! Some services quote a key that they do not accept, or return the whole request. Responses are
 //! recorded and shown, so such a repetition is replaced.
 
-mod frozen;
+mod guesses;
 mod search;
 
 use std::{borrow::Cow, ops::Range, sync::Arc};
@@ -11,9 +11,9 @@ use std::{borrow::Cow, ops::Range, sync::Arc};
 use parking_lot::RwLock;
 use serde_json::value::RawValue;
 
-pub use self::frozen::is_credential_header;
+pub use self::guesses::is_credential_header;
 use self::{
-    frozen::{add_parts, credentials_in_headers},
+    guesses::{add_parts, credentials_in_headers},
     search::Pattern,
 };
 
@@ -47,7 +47,6 @@ pub(crate) enum Credential {
 }
 
 /// The names of a resource's headers that its settings declare as secret or as public.
-#[doc(hidden)]
 #[derive(Clone, Default)]
 pub struct HeaderSecrecy {
     /// Their values are hidden in responses.

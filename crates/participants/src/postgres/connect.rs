@@ -301,7 +301,6 @@ where
 ///
 /// The warning of a cancelled wait for the standby has no code of its own, and its text is
 /// translated. So its origin decides, and a warning without an origin counts, too.
-#[doc(hidden)]
 pub fn may_concern_commit(warning: &DbError) -> bool {
     warning.file().is_none_or(|file| file.ends_with("syncrep.c"))
         || warning.routine().is_some_and(|routine| routine.starts_with("SyncRep"))

@@ -50,7 +50,6 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 
 /// Where and as whom a resource gets its access tokens.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct OAuth2Settings {
     /// The token endpoint.
     pub token_url: String,

@@ -99,13 +99,11 @@ impl Service {
 
 impl ServiceCall {
     /// Makes this the call for one item of its branch.
-    #[doc(hidden)]
     pub fn set_item(&mut self, item: u16) {
         self.call.headers.push((ITEM.into(), item.to_string()));
     }
 
     /// The id of the branch or item, which is no longer among the headers afterwards.
-    #[doc(hidden)]
     pub fn take_id(&mut self) -> String {
         let item = self.call.headers.extract_if(.., |(name, _)| name == ITEM).last();
         match item {

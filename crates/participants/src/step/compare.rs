@@ -28,9 +28,10 @@ const ROUNDING_S: f64 = 2.0;
 
 /// A do, delivery or undo that the log shows as committed.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct EndedStep {
+    /// The id under which its mark is stored.
     pub branch: BranchId,
+    /// The position of its item, if the branch has `for_each`.
     pub item: Option<u16>,
     /// Whether it is an undo.
     pub is_undone: bool,

@@ -27,7 +27,6 @@ pub(super) const MAP: &str = "SELECT m.version AS map_version, \
 
 /// The shares of a spread store, and their nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Holders {
     /// Who holds which blocks.
     pub map: Arc<Map>,

@@ -19,7 +19,6 @@ use super::{
 
 /// A share whose lease has run out, for [`Store::end_share`](super::Store::end_share).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Silent {
     /// Its epoch.
     pub epoch: u32,

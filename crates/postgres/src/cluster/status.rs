@@ -32,7 +32,6 @@ pub struct Member {
 
 /// The result of [`Store::status`](super::Store::status).
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Status {
     /// The cluster's name.
     pub cluster: String,
@@ -54,7 +53,6 @@ pub struct Status {
 
 /// A node in a [`Status`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NodeStatus {
     /// Who it is.
     pub member: Member,
@@ -79,7 +77,6 @@ pub enum NodeRole {
 
 /// The store's primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Health {
     /// Its address and port as it knows them, also behind a pooler.
     pub primary: String,

@@ -168,7 +168,6 @@ impl Store {
     ///
     /// # Errors
     /// The store does not answer, or an older program has made it and this role may not change it.
-    #[doc(hidden)]
     pub fn add_version_triggers(&self) -> Result<(), LogError> {
         let database = &self.0.database;
         let script = format!(

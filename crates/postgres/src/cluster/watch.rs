@@ -33,7 +33,6 @@ const ATTEMPTS_MAX: usize = 256;
 
 /// The result of [`Store::watch`](super::Store::watch).
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Observation {
     /// The node of the newest epoch, which may be dead. `None` if the store is released, was never
     /// owned, or is held by a command such as `handfast backup`.

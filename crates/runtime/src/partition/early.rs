@@ -14,7 +14,6 @@ impl<M: Machine, L: Log> Partition<M, L> {
     /// Lets the driver give these inputs a turn of their own, before the others that wait. They
     /// overtake only inputs of other streams. It is an ordinary turn, so a wrong guess costs a sync
     /// and no guarantee. Not for a log whose [`Log::confirm`] takes a round trip.
-    #[doc(hidden)]
     pub fn take_early(&mut self, needs_no_sync: NeedsNoSync<M>) {
         self.needs_no_sync = Some(needs_no_sync);
     }

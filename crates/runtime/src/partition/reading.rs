@@ -32,7 +32,6 @@ impl<M: Machine, L: Log> Partition<M, L> {
 
     /// Keeps the machines with long streams that left memory last, up to so many bytes of records.
     /// Otherwise each input for a machine that is closed or evicted replays its whole stream.
-    #[doc(hidden)]
     pub fn cache_replays(&mut self, bytes_max: u64) {
         self.cache = ReplayCache::new(bytes_max);
     }

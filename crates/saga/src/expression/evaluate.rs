@@ -12,7 +12,7 @@ use super::{
     tree::{Each, Node},
     value::{Fields, NOT_KEPT, Value, has_field},
 };
-use crate::frozen::null_fields::counts_as_absent;
+use crate::guesses::null_fields::counts_as_absent;
 
 /// The steps that building the message of a failure costs.
 const FAILURE_STEPS: usize = 32;

@@ -15,7 +15,7 @@ use super::{
     value::{NOT_KEPT, Value, has_field},
     zones::part_of_time,
 };
-use crate::frozen::amounts::{is_amount, is_number, is_same_amount, is_written_amount};
+use crate::guesses::amounts::{is_amount, is_number, is_same_amount, is_written_amount};
 
 /// An operator or function. `a.f(b)` is the same as `f(a, b)`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

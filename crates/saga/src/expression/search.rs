@@ -6,7 +6,7 @@ use super::{
     tree::{Each, Node},
     value::Value,
 };
-use crate::frozen::null_fields::goes_by_name;
+use crate::guesses::null_fields::goes_by_name;
 
 impl Expression {
     /// Whether it compares the whole output of this branch with null.

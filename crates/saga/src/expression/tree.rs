@@ -18,7 +18,7 @@ use super::{
     syntax::place,
     value::Value,
 };
-use crate::{frozen::amounts::is_written_amount, template::GID};
+use crate::{guesses::amounts::is_written_amount, template::GID};
 
 /// The name under which all outputs are, also of branches whose names are no names in CEL.
 const OUTPUTS: &str = "outputs";

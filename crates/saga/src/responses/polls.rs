@@ -2,7 +2,7 @@
 //! taken the call, so the poll's rules judge it as they judge the response to a poll.
 
 use super::{Match, Meaning, Response, Rule, has_field_of, matching};
-use crate::frozen::evidence::Evidence;
+use crate::guesses::evidence::Evidence;
 
 /// The meaning of the response to a do.
 #[derive(Debug)]

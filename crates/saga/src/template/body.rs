@@ -18,7 +18,7 @@ use serde_json::Value;
 use self::{
     calendar::Calendar, csv::Csv, json::Json, markup::Markup, multipart::Multipart, yaml::Yaml,
 };
-pub use crate::frozen::{
+pub use crate::guesses::{
     embedded::{EmbeddedJson, FormFields},
     graphql::is_graphql,
 };
@@ -28,7 +28,6 @@ pub(crate) type Unfit = &'static str;
 
 /// The syntax that a content type names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum BodyType {
     /// Text without a structure.
     Plain,
@@ -108,7 +107,6 @@ pub(crate) fn check_type(call: &Call) -> Result<(), &'static str> {
 
 /// A value of a template.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum BodyValue<'a> {
     /// A text, without quotes.
     Text(&'a str),

@@ -102,9 +102,11 @@ impl Check {
     }
 
     pub(super) fn commit(&self, state: &mut State) {
-        let mut commit = CommitRequest::default();
-        commit.ticket_hash = TICKET_HASH.into();
-        commit.joined = state.caller.received.iter().filter_map(|it| it.joined).map(name).collect();
+        let commit = CommitRequest {
+            ticket_hash: TICKET_HASH.into(),
+            joined: state.caller.received.iter().filter_map(|it| it.joined).map(name).collect(),
+            ..Default::default()
+        };
         let answer = self.command(state, Command::CommitWith(commit.into()));
         state.caller.hear(answer);
     }

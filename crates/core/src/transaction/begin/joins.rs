@@ -15,7 +15,6 @@ use crate::{
 
 /// The options of a caller's `:commit`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub struct CommitRequest {
     /// The [hash](crate::plan::Terms::ticket_hash) that follows from its `owner`; empty for none.
     pub ticket_hash: String,

@@ -31,7 +31,6 @@ impl KnownBranch {
 
 impl Calls {
     /// These calls, for an edit that also gives the branch the conditions and the time of `rules`.
-    #[doc(hidden)]
     pub fn with_rules(mut self, rules: &Rules) -> Self {
         let (until, after_ms) = match &rules.time {
             Some(Time::Until(time)) => (Some(time.clone()), None),
@@ -53,7 +52,6 @@ impl Calls {
     }
 
     /// Removes what [`Calls::with_rules`] has added, and returns the rules that replace `before`.
-    #[doc(hidden)]
     pub fn take_rules(&mut self, before: &Rules) -> Option<Rules> {
         if !self.has_rules() {
             return None;

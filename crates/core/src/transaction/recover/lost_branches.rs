@@ -36,13 +36,11 @@ impl Known {
     }
 
     /// Whether a branch is a step or delivery whose statements commit at once in a database.
-    #[doc(hidden)]
     pub fn is_sql_call(&self, branch: Index) -> bool {
         self.calls(branch).is_some_and(|calls| calls.act.sql.is_some())
     }
 
     /// As [`Known::ended`], for a SQL step or delivery. `None` also while the run is undecided.
-    #[doc(hidden)]
     pub fn sql_call_ended(&self, branch: Index) -> Option<bool> {
         let recorded = self.branches.get(usize::from(branch)).filter(|it| !it.is_against)?;
         let is_open = recorded.fate == Fate::Open;

@@ -24,7 +24,6 @@ const ITEMS_PER_CHUNK: usize = 32;
 /// The recorded result of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum ItemEnd {
     /// Its do or try has succeeded.
     Done,
@@ -38,7 +37,6 @@ pub enum ItemEnd {
 
 /// The recorded state of an item.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub struct ItemState {
     /// Its last result. `None` after an abort: it may be done.
     pub end: Option<ItemEnd>,

@@ -29,7 +29,6 @@ use crate::{
 
 /// The item of a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub struct Item {
     /// Its place in the list.
     pub index: ItemIndex,

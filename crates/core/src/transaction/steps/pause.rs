@@ -32,7 +32,6 @@ use crate::{
 /// What is known of a branch when it pauses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct PauseFacts {
     /// Whether it has met a [fault](Refusal::is_fault).
     #[serde(skip_serializing_if = "core::ops::Not::not")]

@@ -24,7 +24,6 @@ use crate::{
 
 /// A response of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Response {
     /// Its HTTP status.
     pub status: u16,

@@ -28,7 +28,6 @@ const FOREIGN: [&str; 8] = [
 
 impl Resource {
     /// The adapter of a broker. Reads the files that the settings name, but does not connect.
-    #[doc(hidden)]
     pub fn open_broker(settings: Settings) -> Result<Arc<dyn Broker>, String> {
         let Settings { url, secret, ca_file, tls, service, .. } = settings;
         handfast_brokers::open(handfast_brokers::Settings {

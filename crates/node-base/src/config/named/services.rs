@@ -18,19 +18,16 @@ use crate::config::proxy;
 
 /// What the settings say about calling a service, or the functions of workers.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct CallSettings {
     pub(super) oauth2: Option<OAuth2Settings>,
     pub(super) header_secrecy: HeaderSecrecy,
     pub(super) responses: Responses,
     pub(super) interval: Option<Duration>,
     /// Whether a 429 pauses the other calls too. `None` leaves that to `interval`.
-    #[doc(hidden)]
     pub pauses_resource: Option<bool>,
     pub(super) has_default_timeout: bool,
     pub(super) proxy: Option<OutboundProxy>,
     /// Only workers have it.
-    #[doc(hidden)]
     pub lease: Option<Duration>,
 }
 

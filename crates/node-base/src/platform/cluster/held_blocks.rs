@@ -31,11 +31,13 @@ impl Default for HeldBlocks {
 }
 
 impl HeldBlocks {
+    /// What this node may do with the block now.
     pub fn phase(&self, block: u8) -> Phase {
         let all = [Phase::Away, Phase::Loading, Phase::Served, Phase::Draining];
         all[usize::from(self.0[usize::from(block)].load(Ordering::SeqCst))]
     }
 
+    /// Moves all of these blocks to a phase.
     pub fn set(&self, blocks: Blocks, phase: Phase) {
         for block in blocks.iter().map(usize::from) {
             self.0[block].store(phase as u8, Ordering::SeqCst);

@@ -29,7 +29,6 @@ pub enum To {
 
 impl To {
     /// The share that holds a transaction, or the stream of a key.
-    #[doc(hidden)]
     pub fn holder_of(name: &str) -> Self {
         Self::Holder(block(name))
     }
@@ -59,12 +58,12 @@ pub trait Transport: Send + Sync {
 }
 
 /// One kind of call. Nodes of different versions exchange these, so fields are only ever added.
-#[doc(hidden)]
 pub trait Call: Serialize + DeserializeOwned + Send {
     /// Its name, in `kebab-case`.
     const NAME: &'static str;
     /// Whether it may be sent again after its answer was lost.
     const MAY_REPEAT: bool;
+    /// What the called node returns.
     type Response: Serialize + DeserializeOwned;
 }
 
@@ -76,19 +75,16 @@ pub struct Members {
     /// Sends calls to the other nodes.
     pub transport: Arc<dyn Transport>,
     /// The blocks that this share answers for.
-    #[doc(hidden)]
     pub holding: Arc<HeldBlocks>,
 }
 
 impl Members {
     /// Fails as [`Transport::send`] does.
-    #[doc(hidden)]
     pub async fn call<C: Call>(&self, to: To, call: C) -> Result<C::Response, Problem> {
         self.send::<C>(to, encode(&call)).await
     }
 
     /// Calls all shares of a map at once. The answers are in the order of its shares.
-    #[doc(hidden)]
     pub async fn call_all<C: Call>(&self, map: &Map, call: C) -> Vec<Result<C::Response, Problem>> {
         let body = encode(&call);
         let mut calls = Vec::new();
@@ -108,7 +104,6 @@ impl Members {
 }
 
 /// The receiver's side of a call: decodes it, carries it out, and encodes the response.
-#[doc(hidden)]
 pub async fn serve<C: Call, F: Future<Output = Result<C::Response, Problem>>>(
     body: &[u8],
     carry_out: impl FnOnce(C) -> F,
@@ -119,7 +114,7 @@ pub async fn serve<C: Call, F: Future<Output = Result<C::Response, Problem>>>(
     Ok(encode(&carry_out(call).await?))
 }
 
-#[doc(hidden)]
+/// The response to a call that only another version of Handfast has.
 pub fn no_such_call(name: &str) -> Problem {
     Problem::new(&codes::BUG_HERE, format!("this node does not know the call {name:?}"))
         .cure("Run the same version of Handfast on all nodes.")

@@ -29,7 +29,6 @@ use std::{
 use handfast_participants::{CLAIM_LASTS, Claim};
 use tokio::sync::watch;
 
-#[doc(hidden)]
 pub use self::store::ClusterRole;
 use self::store::Store;
 use crate::problem::{Problem, codes};
@@ -136,14 +135,12 @@ impl Ownership {
 
     /// As [`Ownership::check`], for a request that open work may need to end. It is still taken
     /// during a hand-over.
-    #[doc(hidden)]
     pub async fn check_for_open_work(&self) -> Result<(), Problem> {
         self.check_available()?;
         self.check_alone().await
     }
 
     /// Checks that this node is not fenced, before it gives an answer that its log has confirmed.
-    #[doc(hidden)]
     pub async fn check_not_fenced(&self) -> Result<(), Problem> {
         match self.check_alone().await {
             Err(problem) if problem.wire().code == codes::NOT_ALONE.name => Err(problem),
@@ -169,13 +166,11 @@ impl Ownership {
     }
 
     /// Why this node must not act now; `None` if it may.
-    #[doc(hidden)]
     pub fn why_inactive_now(&self) -> Option<String> {
         self.0.borrow().why_inactive()
     }
 
     /// Returns when this node may act; never if another node is at work.
-    #[doc(hidden)]
     pub async fn until_active(&self) {
         self.wait_for(|state| state.why_inactive().is_none()).await;
     }
@@ -187,7 +182,6 @@ impl Ownership {
 
     /// Notes that every resource was asked for a claim once. Adds `claimable_resources` to the
     /// number of resources that keep claims.
-    #[doc(hidden)]
     pub fn all_asked(&self, claimable_resources: usize) {
         self.0.send_modify(|state| {
             state.has_tried_all_claims = true;
@@ -196,13 +190,11 @@ impl Ownership {
     }
 
     /// Ends the waits for the first claims, because the node is stopping.
-    #[doc(hidden)]
     pub fn end_waits(&self) {
         self.0.send_modify(|state| state.is_stopping = true);
     }
 
     /// Waits for something that other callers bring about. `None` if the node stops first.
-    #[doc(hidden)]
     pub async fn unless_stopping<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
         let mut state = self.0.subscribe();
         tokio::select! {
@@ -213,13 +205,11 @@ impl Ownership {
     }
 
     /// Notes that the claims are given up. The node never acts again.
-    #[doc(hidden)]
     pub fn close(&self) {
         self.0.send_modify(|state| (state.is_stopping, state.is_closed) = (true, true));
     }
 
     /// Why this node must not touch this resource now; `None` if it may.
-    #[doc(hidden)]
     pub fn why_resource_is_barred(&self, resource: &str) -> Option<String> {
         let state = self.0.borrow();
         let contest = || Some(state.contested.get(resource)?.describe(resource));
@@ -228,7 +218,6 @@ impl Ownership {
 
     /// Whether [`Ownership::told`] must get this answer to a claim. A plain renewal changes
     /// nothing.
-    #[doc(hidden)]
     pub fn is_news(&self, resource: &str, claim: &Claim) -> bool {
         let is_contested = self.0.borrow().contested.contains_key(resource);
         is_contested || *claim != Claim::Ours
@@ -236,7 +225,6 @@ impl Ownership {
 
     /// Handles the answer of a resource to a claim; `server` is the server that answered.
     /// `was_ours` matters only when another session is first seen to have the resource.
-    #[doc(hidden)]
     pub fn told(&self, resource: &str, claim: Claim, server: Option<String>, was_ours: bool) {
         let mut fenced = None;
         self.0.send_modify(|state| match claim {
@@ -268,7 +256,6 @@ impl Ownership {
 
     /// Fences this node because a resource shows work that the node does not know. `known_by`
     /// describes the evidence.
-    #[doc(hidden)]
     pub fn fence(&self, known_by: &str) {
         if self.has_epochs() { self.lacks_history(known_by) } else { self.has_rival(known_by) }
     }
@@ -285,7 +272,6 @@ impl Ownership {
     }
 
     /// Fences this node because its log lacks a start of the node that has used this resource.
-    #[doc(hidden)]
     pub fn lacks_log(&self, resource: &str, start: u32) {
         if self.has_epochs() {
             let known_by = format!("epoch {start} has worked at the resource `{resource}`");
@@ -325,13 +311,12 @@ impl Ownership {
         }
     }
 
-    #[doc(hidden)]
+    /// Whether this node must change nothing until it is restarted.
     pub fn is_fenced(&self) -> bool {
         self.0.borrow().fenced.is_some()
     }
 
     /// How long to wait before the next claim.
-    #[doc(hidden)]
     pub fn pause(&self, resource: &str) -> Duration {
         match self.0.borrow().contested.get(resource) {
             None => RENEW_EVERY,

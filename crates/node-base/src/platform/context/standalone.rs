@@ -12,7 +12,6 @@ use crate::platform::{cluster::ownership::Ownership, context::Context, tasks::Ta
 
 impl Context {
     /// Opens these parts of a data directory, for a feature that may always act.
-    #[doc(hidden)]
     pub fn standalone(
         data_dir: &Path,
         cluster: &Cluster,
@@ -25,7 +24,6 @@ impl Context {
     }
 
     /// Closes a [standalone](Context::standalone) context, after its feature has stopped.
-    #[doc(hidden)]
     pub async fn close(&self) {
         let storage = Arc::clone(&self.storage);
         if let Some(Err(error)) = self.tasks.blocking(move || storage.close()).await {

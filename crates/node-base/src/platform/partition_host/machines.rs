@@ -80,7 +80,6 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
 
     /// As [`Machines::open`], but loads only the machines that `open` names. The others restart at
     /// their next input.
-    #[doc(hidden)]
     pub fn open_only(
         mut log: Box<dyn NodeLog>,
         open: &[Arc<str>],
@@ -266,7 +265,6 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
 
     /// Begins to serve more blocks (hash slots), and loads those of their machines that `open`
     /// names.
-    #[doc(hidden)]
     pub async fn adopt(&self, blocks: Blocks, open: Vec<Arc<str>>) -> Result<(), NotTaken> {
         let adopt = move |partition: &mut Partition<M>| {
             partition.adopt(blocks, &open).map(|(staged, damaged)| (damaged, staged))
@@ -275,7 +273,6 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
     }
 
     /// Writes and forgets the machines of these blocks, and their timers. Returns the live states.
-    #[doc(hidden)]
     pub async fn give_up(&self, blocks: Blocks) -> Result<Vec<M::Live>, NotTaken> {
         let driver = self.0.driver.clone();
         let give_up = move |partition: &mut Partition<M>| {

@@ -11,7 +11,6 @@ use crate::problem::Problem;
 impl Scope {
     /// Checks the streams, subjects and lock that an append names. Its queries need no check,
     /// because they find only the events that the token sees.
-    #[doc(hidden)]
     pub fn check_appended(&self, append: &wire::AppendEvents) -> Result<(), Problem> {
         if self.prefixes().is_none() {
             return Ok(());
@@ -47,7 +46,7 @@ impl Scope {
         })
     }
 
-    #[doc(hidden)]
+    /// Refuses a fence whose lock is outside the scope.
     pub fn check_fence_lock(&self, fence: Option<&wire::Fence>) -> Result<(), Problem> {
         fence.map_or(Ok(()), |fence| self.check_name("fence.lock", &fence.lock))
     }

@@ -20,7 +20,6 @@ impl Scope {
 
     /// One page of a list by name. `read` gets a prefix and a limit, and returns the entries and
     /// its own cursor for the next page.
-    #[doc(hidden)]
     pub async fn page<T, F: Future<Output = Result<(Vec<T>, Option<String>), Problem>>>(
         &self,
         (prefix, limit): (&str, usize),

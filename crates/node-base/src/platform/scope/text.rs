@@ -20,7 +20,6 @@ impl Scope {
     ///
     /// # Errors
     /// The first resource or name outside the scope.
-    #[doc(hidden)]
     pub fn check_request(&self, wanted: &wire::BeginTransaction) -> Result<(), Problem> {
         wanted.gid.iter().try_for_each(|gid| self.check_name("gid", gid))?;
         wanted.ask.iter().try_for_each(|ask| self.check_resource("ask.resource", &ask.resource))?;
@@ -31,7 +30,6 @@ impl Scope {
 
     /// Checks the locks and branches of a transaction or a saga. A template needs the prefix before
     /// its first value, so that no value can lead outside.
-    #[doc(hidden)]
     pub fn check_text(&self, locks: &[String], branches: &[wire::Branch]) -> Result<(), Problem> {
         self.check_locks_and_branches(locks, branches, true)
     }
@@ -95,7 +93,6 @@ impl Scope {
     ///
     /// The saga's author has chosen its names, and whoever listed the saga has allowed them. But a
     /// name that begins with a value is the caller's choice.
-    #[doc(hidden)]
     pub fn check_chosen(
         &self,
         written: &wire::SagaDefinition,

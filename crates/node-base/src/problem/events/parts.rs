@@ -5,7 +5,6 @@ use handfast_events::store::{Check, Conflict, Event, Found, Part, Receipt, Strea
 use handfast_wire as wire;
 
 /// The parts of an append, as its request names them.
-#[doc(hidden)]
 pub struct AppendParts {
     /// How many of the checks are in the list `checks`. `expect` and `fence` follow.
     given: usize,
@@ -24,6 +23,7 @@ enum CheckTarget {
 }
 
 impl AppendParts {
+    /// Notes what the checks and events refer to, before the append moves them to the store.
     pub fn new(given: usize, checks: &[Check], events: &[Event]) -> Self {
         let about = |check: &Check| match check {
             Check::Stream { stream, .. } => CheckTarget::Stream(stream.clone()),

@@ -137,7 +137,6 @@ impl Rules {
     ///
     /// # Errors
     /// The first error.
-    #[doc(hidden)]
     pub fn check_definition(&self, definition: &wire::SagaDefinition) -> Result<(), Problem> {
         let wire::SagaDefinition { name, timeout_ms, deadline_ms, lock_wait_ms, branches, .. } =
             &handfast_saga::expanded(definition).map_err(rules::problem)?;

@@ -149,9 +149,11 @@ impl Rules {
         }
         owner.as_deref().map_or(Ok(()), check_owner)?;
         joined.iter().try_for_each(|name| self.check_name("a name in `joined`", name))?;
-        let mut commit = CommitRequest::default();
-        commit.ticket_hash = owner.map(|it| ticket_hash(&ticket_of(gid, &it))).unwrap_or_default();
-        commit.joined = joined;
+        let mut commit = CommitRequest {
+            ticket_hash: owner.map(|it| ticket_hash(&ticket_of(gid, &it))).unwrap_or_default(),
+            joined,
+            ..Default::default()
+        };
         // A response that is read twice reports its branches twice.
         commit.joined.sort_unstable();
         commit.joined.dedup();

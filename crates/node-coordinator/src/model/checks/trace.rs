@@ -29,7 +29,6 @@ impl Trace {
     }
 
     /// Reads the context of a message.
-    #[doc(hidden)]
     pub fn of_texts(traceparent: Option<&str>, tracestate: Option<&str>) -> Self {
         let with = |parent| Self { parent, state: checked_state(tracestate.unwrap_or_default()) };
         traceparent.and_then(checked_parent).map(with).unwrap_or_default()

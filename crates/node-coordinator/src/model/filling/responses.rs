@@ -162,6 +162,7 @@ impl Filling {
         self.plan.terms.unused_signal.is_some()
     }
 
+    /// The run's input, as JSON; empty for none.
     pub fn input(&self) -> &str {
         &self.plan.terms.input
     }

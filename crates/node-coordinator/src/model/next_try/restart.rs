@@ -19,8 +19,8 @@ use super::{has_step_without_undo, has_taken_signal, has_waited, marked_starter}
 pub use crate::model::marked_calls::marked_route;
 
 /// The result of checking an aborted run for a restart, at the node that holds the run.
-#[doc(hidden)]
 pub struct RestartCheck {
+    /// The recorded state of the aborted run.
     pub known: Known,
     /// The gravest objection comes first.
     pub objections: Vec<Objection>,
@@ -33,13 +33,15 @@ pub struct RestartCheck {
     pub refusal: Option<Problem>,
     /// The names of the deliveries that a restart cancels.
     pub cancelled: Vec<String>,
+    /// The gid that its restart gets.
     pub next_gid: String,
 }
 
 /// The last run that the log has of a chain of restarts.
-#[doc(hidden)]
 pub struct NewestTry {
+    /// The gid of that try, which differs from the first one's.
     pub gid: String,
+    /// Its recorded state.
     pub known: Known,
     /// It was restarted too, but that try has not begun, or is forgotten.
     pub lacks_next_try: bool,
@@ -47,21 +49,34 @@ pub struct NewestTry {
 
 /// Why a bulk restart leaves a run out, the gravest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub enum Objection {
+    /// It is no run of a stored saga.
     NotASaga,
+    /// A subscription or a flow has begun it, and begins its own tries.
     Subscription,
+    /// It has a later try that is not its restart.
     Superseded,
+    /// A restart would do the work of one of its child runs again.
     ChildTwice,
+    /// Somebody has cancelled it.
     Cancelled,
+    /// A participant has refused a step for a business reason.
     Refused,
+    /// It has taken a signal.
     Signalled,
+    /// It did not abort at a step that failed.
     NoFailedStep,
+    /// A step of another run has started it.
     HasParent,
+    /// It is from before a restore.
     BeforeRestore,
+    /// It may have told others of its abort.
     Announced,
+    /// One of its steps has no compensation.
     StepWithoutUndo,
+    /// An operator has declared how one of its branches ended.
     Resolved,
+    /// It is itself a restart.
     RestartedBefore,
 }
 

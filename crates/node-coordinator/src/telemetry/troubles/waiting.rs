@@ -21,7 +21,6 @@ const KINDS: [WaitsFor; 3] = [WaitsFor::Signal, WaitsFor::Time, WaitsFor::Reply]
 
 /// Bounded by the number of open runs.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct WaitCounts(Mutex<Table>);
 
 #[derive(Default)]
@@ -38,7 +37,6 @@ type Key = [u32; 3];
 
 /// The place at which runs wait: a saga, and its waiting branches.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[doc(hidden)]
 pub struct WaitingSagaBranches {
     /// The saga, with its version.
     pub saga: Option<String>,
@@ -49,9 +47,10 @@ pub struct WaitingSagaBranches {
 
 /// The runs that wait at one place.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct WaitingRuns {
+    /// The saga and the branches at which they wait.
     pub place: WaitingSagaBranches,
+    /// How many runs wait there.
     pub count: u64,
     /// Some of the runs. One that leaves is replaced by the next that comes.
     pub gids: Vec<Arc<str>>,

@@ -15,7 +15,6 @@ const LATE_AFTER_MS: u64 = 60_000;
 impl Groups {
     /// A concern for each of these groups that is behind, and the groups of which that is not
     /// known. No message at a broker counts as waiting before `started_at_ms`.
-    #[doc(hidden)]
     pub async fn behind(
         &self,
         groups: &[ConsumerGroup],

@@ -79,20 +79,17 @@ impl Loops {
 
 impl Groups {
     /// Sets how often a source and type may occur along a chain. With 0, there is no limit.
-    #[doc(hidden)]
     pub fn set_repeats_max(&self, repeats_max: u32) {
         self.0.loops.repeats_max.store(repeats_max, Relaxed);
     }
 
     /// Sets the types whose loops every group stops.
-    #[doc(hidden)]
     pub fn set_flow_types(&self, types: BTreeSet<String>) {
         *self.0.loops.flow_types.lock() = Arc::new(types);
     }
 
     /// Notes that the message with the id `cause` has started a run. `name` is the gid, or the id
     /// of a branch.
-    #[doc(hidden)]
     pub fn note_run(&self, name: &str, saga: &str, cause: &str) {
         if self.0.loops.is_on() {
             self.0.loops.chains.lock().note_run(name, saga, cause);
@@ -100,7 +97,6 @@ impl Groups {
     }
 
     /// Notes messages of a broker, and says of each why it must not be passed on.
-    #[doc(hidden)]
     pub async fn loops_in(&self, all: &[Seen<'_>]) -> Result<Vec<Option<String>>, Problem> {
         let loops = &self.0.loops;
         let last = self.last()?;
@@ -148,7 +144,6 @@ impl Groups {
     }
 
     /// Counts a broker's message that is not passed on.
-    #[doc(hidden)]
     pub fn count_loop(&self) {
         self.0.loops.stopped.inc();
     }
@@ -182,7 +177,6 @@ impl Groups {
     }
 
     /// A concern for each group that has parked keys for a loop.
-    #[doc(hidden)]
     pub async fn loop_concerns(&self) -> Result<Vec<wire::Concern>, Problem> {
         let scope = self.1.clone();
         let all = move |partition: &mut Partition<Consumers>| {

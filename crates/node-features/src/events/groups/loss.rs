@@ -26,15 +26,15 @@ const KEYS_AT_ONCE: usize = 64;
 
 /// What becomes of a message that may have run before a loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum LossVerdict {
+    /// It is handled, although that may repeat it.
     Run,
+    /// It is dropped, although it may not have run.
     Skip,
 }
 
 impl Groups {
     /// The verdict on an event that may have run before a loss; `None` if it must be parked.
-    #[doc(hidden)]
     pub fn loss_verdict(&self, name: &str, key: &str, position: Position) -> Option<LossVerdict> {
         let on_all = self.0.loss_verdicts.lock().get(name).copied();
         match self.retried(name, key) {

@@ -127,7 +127,6 @@ impl Groups {
     }
 
     /// Whether a subscription's source has an event up to this position.
-    #[doc(hidden)]
     pub async fn has_history(&self, name: &str, to: Position) -> Result<bool, Problem> {
         let filter = self.0.sources.lock().get(name).map(|source| keys::filter(source, None));
         let Some(filter) = filter else { return Ok(false) };
@@ -135,7 +134,6 @@ impl Groups {
     }
 
     /// Whether a group whose keys are streams has yet to handle the last event of this one.
-    #[doc(hidden)]
     pub async fn has_unhandled(&self, name: &str, stream: &str) -> Result<bool, Problem> {
         let (name, stream) = (Arc::<str>::from(name), Arc::<str>::from(stream));
         let to_read = Arc::clone(&stream);

@@ -20,7 +20,6 @@ use super::{Groups, checks, view};
 
 /// The last time that an operator had a parked key tried again.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct OperatorRetry {
     /// The event for which the key was parked.
     pub position: Position,
@@ -37,7 +36,6 @@ pub(super) type Retries = BTreeMap<Arc<str>, BTreeMap<EventKey, OperatorRetry>>;
 
 impl Groups {
     /// Parks the key of an event at once. The lease loses all events with this key.
-    #[doc(hidden)]
     pub async fn park(
         &self,
         name: &str,
@@ -66,7 +64,6 @@ impl Groups {
     }
 
     /// How many keys are parked, not counting this one.
-    #[doc(hidden)]
     pub async fn parked_beside(&self, name: &str, key: String) -> Result<usize, Problem> {
         let name: Arc<str> = name.into();
         let count = move |partition: &mut Partition<Consumers>| {
@@ -76,7 +73,7 @@ impl Groups {
         Ok(self.0.machines.visit(count).await.map_err(NotAsked::from)?)
     }
 
-    #[doc(hidden)]
+    /// The last time that an operator had this key of the group `name` tried again.
     pub fn retried(&self, name: &str, key: &str) -> Option<OperatorRetry> {
         self.0.retries.lock().get(name)?.get(key).copied()
     }

@@ -91,7 +91,6 @@ impl Groups {
     }
 
     /// As [`Groups::delete`], also for the group of a subscription.
-    #[doc(hidden)]
     pub async fn remove(&self, name: &str) -> Result<(), Problem> {
         let group = self.admit(name).await?;
         match self.ask(&group, Ask::Delete).await? {
@@ -155,7 +154,6 @@ impl Groups {
     ///
     /// # Errors
     /// As for [`Groups::done`].
-    #[doc(hidden)]
     pub async fn postpone(
         &self,
         name: &str,

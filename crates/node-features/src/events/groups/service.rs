@@ -127,7 +127,7 @@ impl Groups {
         self.0.machines.stop().await;
     }
 
-    #[doc(hidden)]
+    /// Whether requests are refused because the groups' log has lost records.
     pub fn hold(&self) -> &Hold {
         &self.0.hold
     }

@@ -16,7 +16,6 @@ use super::{Groups, checks, troubles::Activity, view};
 
 /// A part of a subscription. One may go on working while another fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub enum SubscriptionPart {
     /// The part that takes the events of the subscription's group.
     Group,
@@ -28,7 +27,6 @@ pub enum SubscriptionPart {
 
 /// How far a subscription has read its broker.
 #[derive(Clone, Copy, Debug, Default)]
-#[doc(hidden)]
 pub struct BrokerProgress {
     /// The messages that wait there; `None` if the broker does not tell.
     pub waiting: Option<u64>,
@@ -38,12 +36,11 @@ pub struct BrokerProgress {
 
 impl Groups {
     /// How far a subscription has read its broker.
-    #[doc(hidden)]
     pub fn at_broker(&self, name: &str) -> BrokerProgress {
         self.0.at_brokers.lock().get(name).copied().unwrap_or_default()
     }
 
-    #[doc(hidden)]
+    /// Notes how far the subscription `name` has read at its broker.
     pub fn set_at_broker(&self, name: &str, at: BrokerProgress) {
         self.0.at_brokers.lock().insert(name.into(), at);
     }
@@ -55,7 +52,6 @@ impl Groups {
 
     /// Reserves a group for its subscription, or releases it. While the group is reserved, nobody
     /// else takes its events or deletes it.
-    #[doc(hidden)]
     pub fn reserve(&self, name: &str, is_reserved: bool) {
         let mut reserved = self.0.reserved.lock();
         match is_reserved {
@@ -65,7 +61,6 @@ impl Groups {
     }
 
     /// Notes which events a subscription reads, so that none expires before it has its group.
-    #[doc(hidden)]
     pub fn set_source(&self, name: &str, prefix: &str, types: &[String]) {
         let types = types.iter().map(|it| it.as_str().into()).collect();
         let source = Settings { prefix: prefix.into(), types, ..Settings::default() };
@@ -86,7 +81,6 @@ impl Groups {
     }
 
     /// The group of this name, if one is stored.
-    #[doc(hidden)]
     pub async fn stored(&self, name: &str) -> Result<Option<wire::ConsumerGroup>, Problem> {
         self.0.events.ownership().check().await?;
         match self.state(&checks::name(name)?, wire::FailingFilter::default()).await {
@@ -96,20 +90,17 @@ impl Groups {
     }
 
     /// Ends the wait of a key that was [postponed](Groups::postpone).
-    #[doc(hidden)]
     pub async fn wake(&self, name: &str, key: &str) -> Result<(), Problem> {
         self.ask(&name.into(), Ask::Wake { key: key.into() }).await?;
         Ok(())
     }
 
     /// Whether it is the group of a subscription.
-    #[doc(hidden)]
     pub fn is_reserved(&self, name: &str) -> bool {
         self.0.reserved.lock().contains(name)
     }
 
     /// Whether the node has subscriptions.
-    #[doc(hidden)]
     pub fn has_reserved(&self) -> bool {
         !self.0.reserved.lock().is_empty()
     }
@@ -125,7 +116,6 @@ impl Groups {
     }
 
     /// As [`Groups::create`], for the subscription itself.
-    #[doc(hidden)]
     pub async fn create_reserved(
         &self,
         name: &str,
@@ -136,7 +126,6 @@ impl Groups {
     }
 
     /// As [`Groups::take`], for the subscription itself.
-    #[doc(hidden)]
     pub async fn take_reserved(
         &self,
         name: &str,
@@ -149,7 +138,6 @@ impl Groups {
     }
 
     /// Shows why a subscription does not go on, or that it does again.
-    #[doc(hidden)]
     pub fn set_trouble(&self, name: &str, side: SubscriptionPart, why: Option<String>) {
         let troubles = &self.0.troubles;
         let activity = Activity::Subscription(side);
@@ -160,13 +148,11 @@ impl Groups {
     }
 
     /// Why a subscription does not go on. It may have no group yet.
-    #[doc(hidden)]
     pub fn trouble_of(&self, name: &str) -> Option<String> {
         self.0.troubles.of(name)
     }
 
     /// The names of all subscriptions that do not go on, each with the reason.
-    #[doc(hidden)]
     pub fn troubled_subscriptions(&self) -> Vec<(String, String)> {
         let reserved = self.0.reserved.lock();
         reserved.iter().filter_map(|name| Some((name.clone(), self.trouble_of(name)?))).collect()

@@ -146,7 +146,7 @@ impl Projections {
         Ok(ProjectionList { projections: self.states().await? })
     }
 
-    #[doc(hidden)]
+    /// The state of each projection in the scope.
     pub async fn states(&self) -> Result<Vec<ProjectionState>, Closed> {
         let mut all = self.reports.lock().await.all.clone();
         all.retain(|report| self.events.scope().has_name(&report.name));

@@ -17,16 +17,22 @@ use serde_json::value::RawValue;
 use crate::events::Events;
 
 /// An event without its data.
-#[doc(hidden)]
 pub struct EventHead {
     /// The event's id, or its position if it has none.
     pub id: String,
+    /// Its event type.
     pub kind: String,
+    /// Who has sent it, if it says so.
     pub source: Option<String>,
+    /// The stream to which it was appended.
     pub stream: String,
+    /// Its position in the whole store.
     pub position: Position,
+    /// When it was appended, in ms since 1970.
     pub at_ms: u64,
+    /// The id that all events of one piece of work share.
     pub correlationid: Option<String>,
+    /// The id of the event that has caused it.
     pub causationid: Option<String>,
 }
 
@@ -39,25 +45,23 @@ impl EventHead {
 }
 
 impl Events {
-    #[doc(hidden)]
+    /// The position of the newest event.
     pub fn last_position(&self) -> Result<Position, Problem> {
         Ok(self.open_store()?.last_position())
     }
 
-    #[doc(hidden)]
+    /// The last position before a time, in ms since 1970.
     pub async fn last_position_before(&self, at_ms: u64) -> Result<Position, Problem> {
         Ok(self.with_store(move |store| store.position_before(at_ms)).await??)
     }
 
     /// Waits until there is an event after this position.
-    #[doc(hidden)]
     pub async fn after(&self, position: Position) -> Result<(), Problem> {
         Ok(self.reached(position + 1).await?)
     }
 
     /// Waits for the appends that are under way. They have their time already, which may be long
     /// ago if the disk is slow.
-    #[doc(hidden)]
     pub async fn settle(&self) -> Result<(), Problem> {
         // An empty append changes nothing, and is answered after the appends before it.
         self.carry_out(Command::Append(Append::default())).await?;
@@ -65,7 +69,6 @@ impl Events {
     }
 
     /// The time of the oldest append that was prepared since then, and has not ended.
-    #[doc(hidden)]
     pub async fn prepared_since(&self, since_ms: u64) -> Result<Option<u64>, Problem> {
         let prepared = self.with_store(|store| store.prepared()).await?;
         let prepared = prepared.map_err(|_| Problem::new(&codes::BUSY, "the event store fails"))?;
@@ -73,7 +76,6 @@ impl Events {
     }
 
     /// At most `limit` events after a position, and the position up to which they were looked for.
-    #[doc(hidden)]
     pub async fn heads(
         &self,
         after: Position,
@@ -91,7 +93,6 @@ impl Events {
     }
 
     /// The data of an event in its latest version, without personal data; `None` if it is deleted.
-    #[doc(hidden)]
     pub async fn data_at(&self, position: Position) -> Result<Option<RawJson>, Problem> {
         let writer = self.writer(wire::Upcast::Latest)?;
         self.read_page(move |store| {

@@ -36,7 +36,6 @@ impl Events {
     ///
     /// # Errors
     /// The store would not take it.
-    #[doc(hidden)]
     pub async fn check_delivery(&self, call: &Call, is_complete: bool) -> Result<(), Problem> {
         let append = within_limits(call)?;
         if is_complete {

@@ -51,7 +51,6 @@ const END_WAIT: Duration = Duration::from_secs(1);
 const ENDS_MAX: usize = 1_024;
 
 /// The event store of a node as a participant.
-#[doc(hidden)]
 pub struct EventStore {
     events: Events,
     cluster: Cluster,
@@ -76,6 +75,7 @@ fn parsed(work: &Work) -> Result<BranchWork, Refusal> {
 }
 
 impl EventStore {
+    /// Which kinds of branch the event store takes.
     pub const CAPABILITIES: Capabilities = {
         let mut can = Capabilities::NONE;
         can.takes_snapshots = true;
@@ -83,6 +83,7 @@ impl EventStore {
         can
     };
 
+    /// Makes the event store a participant in the transactions of `cluster`.
     pub fn new(events: Events, cluster: Cluster) -> Self {
         Self { events, cluster, ended: broadcast::Sender::new(ENDS_MAX), waits: Mutex::default() }
     }

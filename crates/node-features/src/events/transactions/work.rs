@@ -22,15 +22,19 @@ use crate::events::checks;
 /// What [`Work::Events`] has as JSON: the fields of [`AppendEvents`], and those of branches only.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[doc(hidden)]
 pub struct BranchWork {
+    /// The events to append.
     pub events: Vec<wire::NewEvent>,
+    /// The version that their stream must have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expect: Option<wire::Expect>,
+    /// Further conditions of the append.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<wire::EventCheck>,
+    /// The lease that must still be held.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fence: Option<wire::Fence>,
+    /// The events that the branch reads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub read: Option<ReadEvents>,
     /// See [`hold_streams`].

@@ -10,7 +10,6 @@ use handfast_wire as wire;
 use crate::events::{checks, schemas::Schemas, subjects::seal_for_nobody};
 
 /// Checks events as a node with these schemas does.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct Precheck(Schemas);
 

@@ -18,7 +18,6 @@ impl Definitions {
     ///
     /// # Errors
     /// Nothing has happened.
-    #[doc(hidden)]
     pub async fn restart_all(
         &self,
         wanted: wire::BulkRestart,

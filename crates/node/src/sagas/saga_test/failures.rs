@@ -56,7 +56,6 @@ pub struct FailurePath {
 
 /// How far the search for flaws has come.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct SearchProgress {
     /// The paths that were tried.
     pub tried: usize,

@@ -26,7 +26,6 @@ pub struct Scenario {
 
 /// A [`Scenario`], and what that cannot say.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct DetailedScenario {
     /// The input, results and signals.
     pub basic: Scenario,

@@ -13,7 +13,6 @@ impl Store {
     ///
     /// # Errors
     /// The store does not answer.
-    #[doc(hidden)]
     pub fn ended_logins(&self) -> Result<Option<Vec<u8>>, LogError> {
         let sql = "SELECT content FROM {s}.document WHERE collection = $1 AND name = $2";
         let (collection, name) = key();
@@ -26,7 +25,6 @@ impl Store {
     ///
     /// # Errors
     /// It is not known whether the document was changed.
-    #[doc(hidden)]
     pub fn replace_ended_logins(&self, old: Option<&[u8]>, new: &[u8]) -> Result<bool, LogError> {
         let sql = "INSERT INTO {s}.document AS known (collection, name, content) \
             SELECT $1, $2, $3 FROM {s}.durable($5) ON CONFLICT (collection, name) \

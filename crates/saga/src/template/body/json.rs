@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use serde_json::value::RawValue;
 
 use super::{BodyValue, EmbeddedJson, Syntax, Unfit, is_word_like};
-use crate::frozen::graphql;
+use crate::guesses::graphql;
 
 const NEEDS_QUOTES: Unfit = "a text, and stands outside of quotes: put quotes around it";
 const CHANGES_QUERY: Unfit =

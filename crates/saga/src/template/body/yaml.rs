@@ -4,7 +4,7 @@ use super::{
     BodyValue, Syntax, Unfit, is_word_like,
     json::{escaped, is_unprintable},
 };
-use crate::frozen::amounts::is_amount;
+use crate::guesses::amounts::is_amount;
 
 const NEEDS_QUOTES: Unfit =
     "a text that YAML would read differently at this place: put double quotes around the scalar";

@@ -51,7 +51,6 @@ pub enum ClusterRole<'a> {
 impl Ownership {
     /// The ownership of the node or share that has opened this storage. A spread cluster needs the
     /// `transport` to the other nodes.
-    #[doc(hidden)]
     pub fn among(storage: &Arc<dyn Storage>, transport: Option<Arc<dyn Transport>>) -> Self {
         let epochs = storage.epochs();
         let confirmed = Mutex::default();
@@ -72,7 +71,7 @@ impl Ownership {
         self.members().filter(|members| !members.holding.holds(name))
     }
 
-    #[doc(hidden)]
+    /// Whether this node runs alone, as a cluster's owner, or as a share.
     pub fn role(&self) -> ClusterRole<'_> {
         match self.members() {
             None => ClusterRole::Single,
@@ -82,14 +81,12 @@ impl Ownership {
     }
 
     /// Whether the share that began a run is known to have ended.
-    #[doc(hidden)]
     pub fn has_share_ended(&self, run: RunId) -> bool {
         self.members().is_some_and(|members| members.spread.map().has_ended(run))
     }
 
     /// Waits for the end of a branch. In a spread cluster, returns `None` if the node stops first:
     /// the shares end their branches at the owner's successor.
-    #[doc(hidden)]
     pub async fn unless_leaving<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
         match self.role() {
             ClusterRole::Single => Some(wait.await),
@@ -98,14 +95,13 @@ impl Ownership {
     }
 
     /// This node's epoch, if other nodes can take over while it runs.
-    #[doc(hidden)]
     pub fn epoch(&self) -> Option<Epoch> {
         let epochs = self.1.as_ref()?.epochs.as_ref()?;
         let (number, id) = epochs.current();
         Some(Epoch { number, id, progress: epochs.progress() })
     }
 
-    #[doc(hidden)]
+    /// Whether the store fences earlier owners by epochs.
     pub fn has_epochs(&self) -> bool {
         self.1.as_ref().is_some_and(|store| store.epochs.is_some())
     }
@@ -118,7 +114,6 @@ impl Ownership {
 
     /// Why the node ends after this failure. A deposed node interrupts its logs, and one of them
     /// may report that first.
-    #[doc(hidden)]
     pub fn cause_of(&self, failure: LogError) -> LogError {
         if matches!(failure, LogError::Deposed { .. }) {
             self.depose();
@@ -137,12 +132,11 @@ impl Ownership {
     }
 
     /// Refuses new work from now on.
-    #[doc(hidden)]
     pub fn hand_over(&self) {
         self.0.send_modify(|state| state.is_handing_over = true);
     }
 
-    #[doc(hidden)]
+    /// Whether the node takes no new work, because another node is to take over.
     pub fn is_handing_over(&self) -> bool {
         self.0.borrow().is_handing_over
     }
@@ -168,7 +162,6 @@ impl Ownership {
     }
 
     /// As [`Ownership::check`], before an answer from memory that no log confirms.
-    #[doc(hidden)]
     pub async fn check_confirmed(&self) -> Result<(), Problem> {
         self.check().await?;
         self.confirm().await
@@ -176,7 +169,6 @@ impl Ownership {
 
     /// Proves that this node was still the owner at some moment during the call. Calls that wait
     /// together share one question to the store.
-    #[doc(hidden)]
     pub async fn confirm(&self) -> Result<(), Problem> {
         let Some(store) = self.1.as_ref().filter(|_| self.has_epochs()) else { return Ok(()) };
         let called_at = Instant::now();
@@ -205,7 +197,6 @@ impl Ownership {
     /// Checks that this node may replace the epoch `other`, which has claimed the resource `name`.
     /// A later epoch deposes this node, and an epoch that the store lacks fences it. A share
     /// replaces no epoch, and works under any owner.
-    #[doc(hidden)]
     pub async fn check_earlier(&self, name: &str, other: Epoch) -> Result<(), Unreachable> {
         let epochs = self.1.as_ref().and_then(|store| store.epochs.clone());
         let Some((epochs, ours)) = epochs.zip(self.epoch()) else { return Ok(()) };
@@ -233,7 +224,6 @@ impl Ownership {
 
     /// The map of blocks to shares, in a version that is at least as new as this call and can no
     /// longer be lost.
-    #[doc(hidden)]
     pub async fn confirmed_map(&self) -> Result<Arc<Map>, Problem> {
         let spread = Arc::clone(&self.members().ok_or_else(no_answer)?.spread);
         let map = self.unless_down(self.query_store(move || spread.confirmed_map())).await;
@@ -242,7 +232,6 @@ impl Ownership {
 
     /// Waits for something that needs the store. `None` if the store is not available, and stays
     /// so for a moment; what was asked may still happen when it is back.
-    #[doc(hidden)]
     pub async fn unless_down<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
         if !self.has_epochs() {
             return Some(wait.await);
@@ -267,7 +256,6 @@ impl Ownership {
     }
 
     /// Ends the node when it is deposed, also while its partitions wait for the store.
-    #[doc(hidden)]
     pub async fn watch(self, tasks: Tasks) {
         let Some(store) = self.1.as_ref().filter(|_| self.has_epochs()) else { return };
         let mut was_down = false;
@@ -287,7 +275,6 @@ impl Ownership {
 
     /// Keeps a closing node from hanging: after `grace`, interrupts the calls that wait for an
     /// unavailable store. Never returns.
-    #[doc(hidden)]
     pub async fn give_up_after(&self, grace: Duration) {
         sleep(grace).await;
         loop {

@@ -20,12 +20,16 @@ const SHOWN_BYTES_MAX: usize = 64;
 
 /// What a message says about itself and its cause.
 #[derive(Clone, Copy, Debug, Default)]
-#[doc(hidden)]
 pub struct Seen<'a> {
+    /// The message's id, which is unique within its source.
     pub id: &'a str,
+    /// Who has sent it.
     pub source: &'a str,
+    /// Its event type.
     pub kind: &'a str,
+    /// The id that all messages of one piece of work share.
     pub correlationid: Option<&'a str>,
+    /// The id of the message that has caused it.
     pub causationid: Option<&'a str>,
 }
 

@@ -28,25 +28,31 @@ use crate::events::Events;
 /// A write to the event store for a transaction that runs on another node.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[doc(hidden)]
 pub enum ChangeEvents {
-    /// `epoch` is that of the share that asks.
+    /// Prepares a branch, and votes.
     Prepare {
+        /// The epoch of the share that asks.
         epoch: u32,
+        /// The id under which the work is prepared.
         branch: BranchId,
+        /// The gid of the branch's transaction.
         gid: String,
+        /// What the branch appends, checks and reads.
         work: Work,
+        /// The time in which the branch must vote.
         within: Duration,
     },
+    /// Commits a prepared branch.
     Commit(BranchId),
+    /// Rolls a branch back.
     Abort(BranchId),
+    /// Appends the events of a delivery.
     Deliver(plan::Call),
 }
 
 /// What came of a change: a vote, an acknowledgement, or a reply.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[doc(hidden)]
 pub enum Changed {
     Done(Vec<Rows>),
     No(Refusal),
@@ -67,7 +73,6 @@ impl Call for ChangeEvents {
 /// A read-only call to the event store. The comment of each variant gives its response.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[doc(hidden)]
 pub enum AskEvents {
     /// The positions and versions that a committed branch has appended: `Option<String>`.
     Output(BranchId),
@@ -122,6 +127,7 @@ impl ChangeEvents {
 }
 
 impl AskEvents {
+    /// Runs at the owner, which has the event store.
     pub async fn at(self, (events, store): Store<'_>) -> Result<<Self as Call>::Response, Problem> {
         let ownership = events.ownership();
         ownership.check().await?;

@@ -37,8 +37,8 @@ const ASK_WITHIN: Duration = Duration::from_secs(5);
 
 /// The event store of the owner. It has no readers, because the owner takes all snapshots.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct RemoteStore {
+    /// The nodes of the cluster, through which the owner is called.
     pub members: Members,
     /// The epoch of this share.
     pub epoch: u32,

@@ -3,7 +3,7 @@
 //! or a form, where values are escaped. The other is a JSON list such as `ids=[{{input.id}}]`,
 //! where a text that would add items is refused.
 //!
-//! These are guesses on which released definitions rely, and this module gets no new case. A
+//! These are guesses on which stored definitions rely, and this module gets no new case. A
 //! template states its meaning with `json(x)` or `raw(x)`.
 
 use std::collections::BTreeMap;

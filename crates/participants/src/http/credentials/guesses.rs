@@ -1,6 +1,6 @@
 //! Which headers are credentials, and which of their parts a service may repeat.
 //!
-//! These are guesses on which released settings rely, and this module gets no new case. The
+//! These are guesses on which users' settings rely, and this module gets no new case. The
 //! settings `secret_headers` and `public_headers` state what it cannot know.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
@@ -103,7 +103,6 @@ const SECRET_PART_BYTES_MIN: usize = 16;
 const OTHER_VALUE_BYTES_MIN: usize = 8;
 
 /// Whether a header is a credential, by its name or by the look of its value.
-#[doc(hidden)]
 pub fn is_credential_header(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let words: Vec<&str> = value.split_whitespace().collect();

@@ -8,7 +8,6 @@ fn is_in_name(letter: char) -> bool {
 
 /// Whether the author's text of a `query` is GraphQL. Searches and other languages, such as
 /// PromQL's `up{job="a"}`, are sent under that key too.
-#[doc(hidden)]
 pub fn is_graphql(template: &str) -> bool {
     let lines = template.lines().map(|line| line.split('#').next().unwrap_or_default());
     let text = Vec::from_iter(lines).join(" ");

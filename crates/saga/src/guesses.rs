@@ -1,4 +1,5 @@
-//! Guesses on which released definitions rely. This module gets no new case.
+//! Guesses at what a definition's author means, on which stored definitions rely.
+//! This module gets no new case.
 //!
 //! Each guess has an explicit form, and a new need is met by such a form and a warning of `lint`.
 //!

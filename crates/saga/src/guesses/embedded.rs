@@ -43,7 +43,6 @@ impl Position {
 }
 
 /// Reads the author's text of one value, to find the templates that stand within JSON there.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct EmbeddedJson {
     position: Position,
@@ -158,7 +157,6 @@ impl EmbeddedJson {
 }
 
 /// The fields of a form or a query.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct FormFields {
     /// `None` in a field's name.
