@@ -51,6 +51,44 @@ pub struct Overview {
     pub sample_ms: u64,
     /// The last hour, the oldest first.
     pub samples: Vec<Sample>,
+    /// The workers and calls of each version of a saga that has any, the longest wait first. At
+    /// most 100.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workers: Vec<WorkerQueue>,
+    /// The suspended sagas, steps and resources, the oldest first. They do not change the verdict.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suspensions: Vec<crate::Suspension>,
+    /// The sagas with queued runs, the longest queue first. At most 100, and only for a token
+    /// without a scope.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queues: Vec<crate::SagaQueue>,
+    /// The outbox tables that the node drains. Only for a token without a scope.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outboxes: Vec<crate::outbox::OutboxStatus>,
+}
+
+/// The calls of one version of a saga.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct WorkerQueue {
+    /// Its resource.
+    pub resource: String,
+    /// Such as `order@1`.
+    pub saga: String,
+    /// How many workers take its calls.
+    pub workers: usize,
+    /// How many calls workers have now.
+    pub running: usize,
+    /// How many of these still run after their timeout.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub overdue: usize,
+    /// How many calls wait.
+    pub waiting: usize,
+    /// For how long the oldest of these has waited, on this node; 0 if there is none.
+    pub oldest_waiting_ms: u64,
+    /// How many open transactions may still start this version.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub pending_starts: usize,
 }
 
 /// How far a subscription is behind.

@@ -18,8 +18,8 @@ pub fn whole_ms(duration: Duration) -> u64 {
     duration.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX)
 }
 
-pub(super) fn is_zero(count: &u64) -> bool {
-    *count == 0
+pub(super) fn is_zero<N: Default + PartialEq>(count: &N) -> bool {
+    *count == N::default()
 }
 
 /// What must be true when a branch's turn comes: an expression, or an object with a reason.

@@ -5,7 +5,6 @@ use std::{fmt::Write as _, time::Duration};
 use handfast_client::wire::{
     Concern, ConcernKind, Health, ListFilter, Overview, ResourceLoad, StateCounts, Verdict,
 };
-use handfast_node::overview::OverviewWithWorkers;
 
 use super::{client, workers::queue_table};
 use crate::{
@@ -21,31 +20,26 @@ const SHOWN_MAX: usize = 8;
 
 pub async fn run(node: Node, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&node)?.with_timeout(PATIENCE);
-    let shown = hf.read_json::<OverviewWithWorkers>("/v1/overview?after_ms=0");
-    let (shown, caller) = tokio::join!(shown, hf.identity());
+    let (shown, caller) = tokio::join!(hf.overview(0), hf.identity());
     // Rates exist only for the whole node, so a scoped token gets zeros.
     let (shown, has_rates) = (shown?, !caller.is_ok_and(|caller| caller.scope.is_some()));
     output.data(&shown, |shown| {
-        page(&shown.overview, &shown.suspensions, has_rates)
+        page(shown, has_rates)
             + "\n"
-            + &super::queues::lines(&shown.queues, shown.overview.at_ms)
+            + &super::queues::lines(&shown.queues, shown.at_ms)
             + &super::outbox::lines(&shown.outboxes)
             + &queue_table(&shown.workers).unwrap_or_default()
     });
-    Ok(if shown.overview.verdict == Verdict::Well { Exit::Ok } else { Exit::No })
+    Ok(if shown.verdict == Verdict::Well { Exit::Ok } else { Exit::No })
 }
 
-fn page(
-    overview: &Overview,
-    suspensions: &[handfast_client::wire::Suspension],
-    has_rates: bool,
-) -> String {
+fn page(overview: &Overview, has_rates: bool) -> String {
     let mut page = String::from(match overview.verdict {
         Verdict::Well => "All is well.\n",
         Verdict::Watch => "NOT ALL IS WELL. Handfast goes on trying.\n",
         Verdict::Act => "SOMETHING NEEDS A PERSON.\n",
     });
-    page.push_str(&super::suspensions::lines(suspensions, overview.at_ms));
+    page.push_str(&super::suspensions::lines(&overview.suspensions, overview.at_ms));
     let all = &overview.concerns;
     let is_shown = |at: &usize| *at < SHOWN_MAX || all[at - 1].kind != all[*at].kind;
     let shown: Vec<_> = (0..all.len()).filter(is_shown).map(|at| &all[at]).collect();

@@ -36,8 +36,8 @@ use handfast_wire::{self as wire, Concern, ConcernKind};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 
-#[doc(hidden)]
 pub use self::concerns::{FAILURES_MIN, add_concerns};
+pub use self::reloads::LastReload;
 pub(crate) use self::shares::Measure;
 use self::{
     concerns::{CONCERNS_MAX, EXAMPLES},
@@ -46,7 +46,6 @@ use self::{
     shares::{Measured, Meter},
     unknown_keys::UnknownKeys,
 };
-pub use self::{reloads::LastReload, workers::OverviewWithWorkers};
 use crate::{
     choreography::{flows::Flows, outboxes::Outboxes},
     operations::loss_report::Losses,
@@ -78,7 +77,7 @@ struct Shared {
     last_reload: Mutex<LastReload>,
     history: Arc<Mutex<History>>,
     /// The last overview of each scope, without samples. The lock is held while one is made.
-    last: tokio::sync::Mutex<Vec<(Scope, Instant, OverviewWithWorkers)>>,
+    last: tokio::sync::Mutex<Vec<(Scope, Instant, wire::Overview)>>,
 }
 
 /// The calls that wait for workers, and the queued runs.
@@ -164,18 +163,6 @@ impl Overview {
         filter: wire::OverviewFilter,
         scope: &Scope,
     ) -> Result<wire::Overview, Problem> {
-        Ok(self.show_with_workers(filter, scope).await?.overview)
-    }
-
-    /// As [`Overview::show_within`], with the workers and the calls that wait for them.
-    ///
-    /// # Errors
-    /// The node must not answer, or cannot look now.
-    pub async fn show_with_workers(
-        &self,
-        filter: wire::OverviewFilter,
-        scope: &Scope,
-    ) -> Result<OverviewWithWorkers, Problem> {
         self.0.coordinator.ownership().check().await?;
         let mut last = self.0.last.lock().await;
         last.retain(|(_, made, _)| made.elapsed() < FRESH);
@@ -188,7 +175,7 @@ impl Overview {
             }
         };
         if scope.is_all() {
-            shown.overview.samples = self.0.history.lock().after(filter.after_ms.unwrap_or(0));
+            shown.samples = self.0.history.lock().after(filter.after_ms.unwrap_or(0));
         }
         Ok(shown)
     }
@@ -196,7 +183,7 @@ impl Overview {
 
 impl Shared {
     /// The overview as it is shown.
-    async fn make(&self, scope: &Scope) -> Result<OverviewWithWorkers, Problem> {
+    async fn make(&self, scope: &Scope) -> Result<wire::Overview, Problem> {
         let (mut overview, WaitingWork { workers, queues }) = Box::pin(self.check(scope)).await?;
         let wire::Overview { verdict, concerns, concerns_omitted, unchecked, .. } = &mut overview;
         // Reloads have metrics of their own, which a standby has too.
@@ -213,7 +200,12 @@ impl Shared {
         for concern in concerns.iter_mut().filter(|it| it.kind == ConcernKind::ParkedKeys) {
             self.add_parked(concern).await;
         }
-        Ok(OverviewWithWorkers { outboxes, ..OverviewWithWorkers::new(overview, workers, queues) })
+        Ok(wire::Overview {
+            workers: workers::shown_queues(&workers),
+            queues,
+            outboxes,
+            ..overview
+        })
     }
 
     fn of_loss(&self, scope: &Scope) -> Option<wire::Concern> {
@@ -289,6 +281,10 @@ impl Shared {
             subscriptions,
             sample_ms: SAMPLE_EVERY.as_secs() * 1_000,
             samples: Vec::new(),
+            workers: Vec::new(),
+            suspensions: Vec::new(),
+            queues: Vec::new(),
+            outboxes: Vec::new(),
         };
         Ok((overview, WaitingWork { workers, queues }))
     }

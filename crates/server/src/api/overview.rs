@@ -2,7 +2,7 @@
 
 use axum::{Extension, extract::State, http::Method};
 use handfast_client::wire::{self};
-use handfast_node::overview::{OverviewWithWorkers, add_concerns};
+use handfast_node::overview::add_concerns;
 
 use crate::{
     api::Api,
@@ -33,19 +33,19 @@ pub(crate) struct Document;
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/overview", tag = "node",
     params(wire::OverviewFilter),
-    responses((status = 200, description = "Also with problems.", body = OverviewWithWorkers))
+    responses((status = 200, description = "Also with problems.", body = wire::Overview))
 ))]
 async fn overview(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     errors: Shown,
     QueryParams(filter): QueryParams<wire::OverviewFilter>,
-) -> Result<Json<OverviewWithWorkers>, Problem> {
-    let mut shown = api.overview().show_with_workers(filter, &scope).await?;
+) -> Result<Json<wire::Overview>, Problem> {
+    let mut shown = api.overview().show_within(filter, &scope).await?;
     shown.suspensions = api.sagas().within(&scope).suspensions().await?;
     // Only the server knows of requests that never reach the node, and not whose they were.
     if let Some(errors) = errors.filter(|_| scope.is_all()) {
-        add_concerns(&mut shown.overview, errors.concerns());
+        add_concerns(&mut shown, errors.concerns());
     }
     Ok(Json(shown))
 }

@@ -6,13 +6,13 @@
 
 use std::collections::BTreeMap;
 
+pub use handfast_wire::WorkerQueue;
 use serde::{Deserialize, Serialize};
 
 /// A worker's request: it reports results, renews leases, and takes calls.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct WorkerPoll {
     /// A name that is new for each start of the worker: 1 to 64 letters, digits and `. _ - :`.
     pub worker: String,
@@ -53,7 +53,6 @@ pub struct WorkerPoll {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct WorkerResult {
     /// The lease of its call.
     pub lease: String,
@@ -88,7 +87,6 @@ pub struct WorkerResult {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum WorkerOutcome {
     /// The function has returned.
     Done,
@@ -104,7 +102,6 @@ pub enum WorkerOutcome {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct WorkerException {
     /// Its class or type.
     #[serde(rename = "type")]
@@ -118,7 +115,6 @@ pub struct WorkerException {
 /// The response to a worker.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct WorkerOrders {
     /// A lease ends so long after its last renewal.
     pub lease_ms: u64,
@@ -147,7 +143,6 @@ pub struct WorkerOrders {
 /// A function to run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct WorkerCall {
     /// Names this attempt in renewals and in its result.
     pub lease: String,
@@ -180,7 +175,6 @@ pub struct WorkerCall {
 /// A running function that should stop.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct WorkerStop {
     /// The lease of its call.
     pub lease: String,
@@ -192,7 +186,6 @@ pub struct WorkerStop {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum WorkerStopReason {
     /// Its run is aborted. Its result still counts.
     Aborted,
@@ -206,7 +199,6 @@ pub enum WorkerStopReason {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct EndedStepsQuery {
     /// What the worker will do with the rows. Without it, none is returned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -223,7 +215,6 @@ pub struct EndedStepsQuery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum RowPurpose {
     /// It removes their outputs, and keeps the rows.
     Blank,
@@ -235,7 +226,6 @@ pub enum RowPurpose {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct BarrierRow {
     /// The column `gid`.
     pub gid: String,
@@ -246,7 +236,6 @@ pub struct BarrierRow {
 /// The rows that a worker may blank or delete.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct EndedSteps {
     /// Those of the request's rows whose runs have ended.
     pub rows: Vec<BarrierRow>,
@@ -258,7 +247,6 @@ pub struct EndedSteps {
 /// The workers, and the calls that wait for them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct WorkerList {
     /// Those that have sent a request within a lease's time, by resource and name.
     pub workers: Vec<WorkerLine>,
@@ -272,7 +260,6 @@ pub struct WorkerList {
 /// One worker.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct WorkerLine {
     /// Its resource.
     pub resource: String,
@@ -300,7 +287,6 @@ pub struct WorkerLine {
 /// An attempt that has failed in a worker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct WorkerFailure {
     /// The run, which also has the stack.
     pub gid: String,
@@ -317,31 +303,6 @@ pub struct WorkerFailure {
     /// The function's name in the worker's code, if the worker has sent it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub function: Option<String>,
-}
-
-/// The calls of one version of a saga.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
-pub struct WorkerQueue {
-    /// Its resource.
-    pub resource: String,
-    /// Such as `order@1`.
-    pub saga: String,
-    /// How many workers take its calls.
-    pub workers: usize,
-    /// How many calls workers have now.
-    pub running: usize,
-    /// How many of these still run after their timeout.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub overdue: usize,
-    /// How many calls wait.
-    pub waiting: usize,
-    /// For how long the oldest of these has waited, on this node; 0 if there is none.
-    pub oldest_waiting_ms: u64,
-    /// How many open transactions may still start this version.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub pending_starts: usize,
 }
 
 fn is_zero(count: &usize) -> bool {

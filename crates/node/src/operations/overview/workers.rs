@@ -7,12 +7,11 @@ use handfast_node_coordinator::{
     Coordinator,
     workers::{WorkerList, WorkerQueue},
 };
-use handfast_wire::{self as wire, Concern, ConcernKind};
+use handfast_wire::{Concern, ConcernKind};
 use prometheus_client::{
     metrics::{family::Family, gauge::Gauge},
     registry::Registry,
 };
-use serde::{Deserialize, Serialize};
 
 use super::metrics::{SERIES_MAX, is_label};
 
@@ -23,44 +22,9 @@ const WAITING_MS_MAX: u64 = 60_000;
 /// Most versions of sagas in an overview.
 const QUEUES_MAX: usize = 100;
 
-/// The state of a node at a glance, with its workers.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
-pub struct OverviewWithWorkers {
-    /// All but the workers.
-    #[serde(flatten)]
-    pub overview: wire::Overview,
-    /// The workers and calls of each version of a saga that has any, the longest wait first. At
-    /// most 100.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub workers: Vec<WorkerQueue>,
-    /// The suspended sagas, steps and resources, the oldest first. They do not change the verdict.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub suspensions: Vec<wire::Suspension>,
-    /// The sagas with queued runs, the longest queue first. At most 100, and only for a token
-    /// without a scope.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub queues: Vec<wire::SagaQueue>,
-    /// The outbox tables that the node drains. Only for a token without a scope.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub outboxes: Vec<wire::outbox::OutboxStatus>,
-}
-
-impl OverviewWithWorkers {
-    pub(super) fn new(
-        overview: wire::Overview,
-        list: WorkerList,
-        queues: Vec<wire::SagaQueue>,
-    ) -> Self {
-        Self {
-            overview,
-            workers: longest_waits_first(&list).take(QUEUES_MAX).cloned().collect(),
-            suspensions: Vec::new(),
-            queues,
-            outboxes: Vec::new(),
-        }
-    }
+/// The versions that an overview shows.
+pub(super) fn shown_queues(list: &WorkerList) -> Vec<WorkerQueue> {
+    longest_waits_first(list).take(QUEUES_MAX).cloned().collect()
 }
 
 fn longest_waits_first(list: &WorkerList) -> impl Iterator<Item = &WorkerQueue> {
@@ -76,10 +40,9 @@ pub(super) fn known(
     uncounted: Vec<String>,
     unchecked: &mut Vec<String>,
 ) -> WorkerList {
-    let mut list = listed.unwrap_or_else(|problem| {
-        let mut empty = WorkerList::default();
-        empty.unchecked = Some(format!("workers: {}", problem.line()));
-        empty
+    let mut list = listed.unwrap_or_else(|problem| WorkerList {
+        unchecked: Some(format!("workers: {}", problem.line())),
+        ..Default::default()
     });
     unchecked.extend(list.unchecked.take().filter(|_| uncounted.is_empty()));
     unchecked.extend(uncounted);
@@ -185,13 +148,14 @@ mod tests {
     use super::*;
 
     fn queue(saga: &str, workers: usize, oldest_waiting_ms: u64) -> WorkerQueue {
-        let mut queue = WorkerQueue::default();
-        queue.resource = "workers".into();
-        queue.saga = saga.into();
-        queue.workers = workers;
-        queue.waiting = 1;
-        queue.oldest_waiting_ms = oldest_waiting_ms;
-        queue
+        WorkerQueue {
+            resource: "workers".into(),
+            saga: saga.into(),
+            workers,
+            waiting: 1,
+            oldest_waiting_ms,
+            ..Default::default()
+        }
     }
 
     #[test]
@@ -211,8 +175,8 @@ mod tests {
     #[test]
     fn odd_names_and_versions_beyond_the_limit_are_summed() {
         let versions = (0..SERIES_MAX + 2).map(|it| queue(&format!("s@{it}"), 1, it as u64));
-        let mut list = WorkerList::default();
-        list.queues = versions.chain([queue("a\"b@1", 1, 0)]).collect();
+        let queues = versions.chain([queue("a\"b@1", 1, 0)]).collect();
+        let list = WorkerList { queues, ..Default::default() };
         let series = series_of_queues(&list);
         let others = &series[&vec![("resource", "workers"), ("saga", "(others)")]];
         assert_eq!((series.len(), others.waiting, others.oldest_waiting_ms), (101, 3, 1));
