@@ -1,4 +1,4 @@
-import type { Overview, OverviewWithWorkers } from "../../api";
+import type { Overview } from "../../api";
 import { clock, Icon, plural, type Tone } from "../../ui";
 import type { IconName } from "../../ui/Icon";
 
@@ -14,7 +14,7 @@ function summary({
   resources,
   suspensions = [],
   unchecked,
-}: OverviewWithWorkers): string {
+}: Overview): string {
   const total = (...kinds: string[]) =>
     concerns.filter(({ kind }) => kinds.includes(kind)).reduce((sum, one) => sum + one.count, 0);
   const many = (wanted: string) => concerns.filter(({ kind }) => kind === wanted).length;
@@ -47,7 +47,7 @@ export function Verdict({
   overview,
   isStale,
 }: {
-  overview: OverviewWithWorkers;
+  overview: Overview;
   isStale: boolean;
 }) {
   const [tone, icon, title]: [Tone, IconName, string] = isStale

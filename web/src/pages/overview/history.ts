@@ -1,12 +1,6 @@
 /** The overview, polled so that each answer has only the samples that are new. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import {
-  type Live,
-  type Overview,
-  type OverviewWithWorkers,
-  type Sample,
-  useLive,
-} from "../../api";
+import { type Live, type Overview, type Sample, useLive } from "../../api";
 
 /** How far the charts look back. */
 export const HOUR_MS = 3_600_000;
@@ -20,10 +14,10 @@ function join(before: Overview | undefined, answer: Overview): Sample[] {
 }
 
 /** The live overview, with all samples of the last hour. */
-export function useOverview(): Live<OverviewWithWorkers> {
+export function useOverview(): Live<Overview> {
   const [after, setAfter] = useState(0);
-  const live = useLive<OverviewWithWorkers>("v1/overview", { after_ms: after });
-  const known = useRef<{ data: OverviewWithWorkers; answer: Overview }>(undefined);
+  const live = useLive<Overview>("v1/overview", { after_ms: after });
+  const known = useRef<{ data: Overview; answer: Overview }>(undefined);
   const { data: answer, error } = live;
   if (answer && answer !== known.current?.answer) {
     known.current = { answer, data: { ...answer, samples: join(known.current?.data, answer) } };

@@ -1,5 +1,5 @@
 /** The queued runs of a saga, in all its versions. */
-import { type OverviewWithWorkers, type TransactionPage, useLive } from "../../api";
+import { type Overview, type TransactionPage, useLive } from "../../api";
 import { useScope } from "../../api/login";
 import { Notice } from "../../ui";
 import { QueuedRuns, queueHref } from "../overview/QueuedRuns";
@@ -10,7 +10,7 @@ const WITHOUT_SAMPLES = { after_ms: Number.MAX_SAFE_INTEGER };
 
 export function Queue({ saga }: { saga: string }) {
   const scope = useScope();
-  const queues = useLive<OverviewWithWorkers>(scope ? null : "v1/overview", WITHOUT_SAMPLES).data
+  const queues = useLive<Overview>(scope ? null : "v1/overview", WITHOUT_SAMPLES).data
     ?.queues;
   const queue = queues?.find((one) => one.saga === saga);
   const mayBeOmitted = !queue && (!!scope || queues?.length === QUEUES_MAX);
