@@ -2311,6 +2311,13 @@ export type Overview = {
   counted_since_ms?: number;
   /** How many transactions are in each state. */
   counts: StateCounts;
+  /** The outbox tables that the node drains. Only for a token without a scope. */
+  outboxes?: Array<OutboxStatus>;
+  /**
+   * The sagas with queued runs, the longest queue first. At most 100, and only for a token
+   * without a scope.
+   */
+  queues?: Array<SagaQueue>;
   /** All resources. */
   resources: Array<ResourceLoad>;
   /** The time between two samples, in milliseconds. */
@@ -2321,29 +2328,18 @@ export type Overview = {
   started_at_ms: number;
   /** All subscriptions. */
   subscriptions?: Array<SubscriptionLag>;
+  /** The suspended sagas, steps and resources, the oldest first. They do not change the verdict. */
+  suspensions?: Array<Suspension>;
   /** What could not be looked at, and why. The verdict is not `well` then. */
   unchecked: Array<string>;
   /** Whether everything is well. */
   verdict: Verdict;
-};
-
-/** The state of a node at a glance, with its workers. */
-export type OverviewWithWorkers = (Overview) & ({
-  /** The outbox tables that the node drains. Only for a token without a scope. */
-  outboxes?: Array<OutboxStatus>;
-  /**
-   * The sagas with queued runs, the longest queue first. At most 100, and only for a token
-   * without a scope.
-   */
-  queues?: Array<SagaQueue>;
-  /** The suspended sagas, steps and resources, the oldest first. They do not change the verdict. */
-  suspensions?: Array<Suspension>;
   /**
    * The workers and calls of each version of a saga that has any, the longest wait first. At
    * most 100.
    */
   workers?: Array<WorkerQueue>;
-});
+};
 
 /** An earlier holder of a lock. */
 export type PastHolder = {
