@@ -184,17 +184,26 @@ fn with_old_database(scratch: &Scratch, old: &Scratch) -> Scratch {
 fn an_older_copy_of_the_database_is_completed_or_refused() {
     let scratch = Scratch::new();
     let mut log = scratch.open().unwrap();
-    write(&mut log, 0..50);
-    log.open_streams().unwrap();
+    for name in ["first", "second"] {
+        log.append(&batch(name, &["1"], false), 1_000).unwrap();
+    }
+    write(&mut log, 2..50);
+    // That erases the journal, which then stays until something after position 50 is pruned.
+    assert_eq!(log.prune(1, 100).unwrap(), 1);
     let old = Scratch::image(&scratch.dir);
     write(&mut log, 50..90);
     assert_eq!(with_old_database(&scratch, &old).open().unwrap().last_position(), 90);
 
-    // The copy has streams that were removed since, and one of them has begun anew.
-    assert!(log.prune(u64::MAX, 100).unwrap() > 0);
+    // The copy has a stream that was removed since.
+    assert_eq!(log.prune(2, 100).unwrap(), 1);
     write(&mut log, 90..130);
     let error = with_old_database(&scratch, &old).open().unwrap_err();
     assert!(matches!(error, LogError::Lost { found: 90, synced: 130, .. }), "{error}");
+
+    // What the copy lacks is erased from the journal.
+    assert!(log.prune(u64::MAX, 100).unwrap() > 0);
+    let error = with_old_database(&scratch, &old).open().unwrap_err();
+    assert!(matches!(error, LogError::Lost { found: 50, synced: 130, .. }), "{error}");
 
     // It is from an earlier start.
     log.close().unwrap();

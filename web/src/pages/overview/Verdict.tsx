@@ -8,13 +8,7 @@ const VERDICTS: Record<Overview["verdict"], [Tone, IconName, string]> = {
   act: ["danger", "warning", "Something needs a person"],
 };
 
-function summary({
-  counts,
-  concerns,
-  resources,
-  suspensions = [],
-  unchecked,
-}: Overview): string {
+function summary({ counts, concerns, resources, suspensions = [], unchecked }: Overview): string {
   const total = (...kinds: string[]) =>
     concerns.filter(({ kind }) => kinds.includes(kind)).reduce((sum, one) => sum + one.count, 0);
   const many = (wanted: string) => concerns.filter(({ kind }) => kind === wanted).length;
@@ -43,13 +37,7 @@ function summary({
 }
 
 /** The answer in one line. An old answer is no answer: it never says that all is well. */
-export function Verdict({
-  overview,
-  isStale,
-}: {
-  overview: Overview;
-  isStale: boolean;
-}) {
+export function Verdict({ overview, isStale }: { overview: Overview; isStale: boolean }) {
   const [tone, icon, title]: [Tone, IconName, string] = isStale
     ? ["warn", "question", "It is not known whether all is well"]
     : VERDICTS[overview.verdict];

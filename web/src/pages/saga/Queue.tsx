@@ -10,8 +10,7 @@ const WITHOUT_SAMPLES = { after_ms: Number.MAX_SAFE_INTEGER };
 
 export function Queue({ saga }: { saga: string }) {
   const scope = useScope();
-  const queues = useLive<Overview>(scope ? null : "v1/overview", WITHOUT_SAMPLES).data
-    ?.queues;
+  const queues = useLive<Overview>(scope ? null : "v1/overview", WITHOUT_SAMPLES).data?.queues;
   const queue = queues?.find((one) => one.saga === saga);
   const mayBeOmitted = !queue && (!!scope || queues?.length === QUEUES_MAX);
   const list = useLive<TransactionPage>(mayBeOmitted ? "v1/transactions" : null, {

@@ -69,20 +69,21 @@ async fn rows_of_the_lost_period_are_listed_and_held() {
         assert_eq!(rows.iter().filter(|it| it["gid"] == "paid").count(), 2, "{rows:?}");
         assert!(stuck(&world, kept("open")).await.1.contains("A3"));
 
-        // Neither the end of the hold, nor a restart, nor a repeat runs one.
+        // Neither the end of the hold, nor a restart, nor a repeat after its erasure runs one.
         assert_eq!(world.post("/v1/loss:resume", json!({ "reason": "r" })).await.status, 200);
         let world = world.restart().await;
         let input = json!({ "gid": "open", "input": { "seat": "A3", "customer": "open" } });
         assert_eq!(world.post("/v1/sagas/booking:run", input).await.code(), "ran_before_loss");
         let drop = json!({ "branch": "request", "outcome": "committed", "reason": "it is done" });
         command(&world, kept("open"), "resolve", drop).await;
+        ends(&world, kept("open").as_str().unwrap(), "committed").await;
+        let erased = world.post("/v1/transactions:erase", json!({ "gid": "open", "reason": "r" }));
+        assert_eq!(erased.await.body["taken"], json!([kept("open")]));
         shop.insert(&[start("open", "A3"), start("new", "A4")]).await;
         waits_for_payment(&world, "new").await;
         shop.is_drained().await;
         assert_eq!(world.get("/v1/transactions/open").await.status, 404);
         assert_eq!(holders(&service).len(), 4);
-        let erased = world.post("/v1/transactions:erase", json!({ "gid": "open", "reason": "r" }));
-        assert_eq!(erased.await.body["taken"], json!([kept("open")]));
 
         command(&world, kept("paid"), "retry", json!({})).await;
         ends(&world, "paid", "committed").await;
