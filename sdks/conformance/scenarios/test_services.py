@@ -49,7 +49,10 @@ def test_a_do_whose_answer_is_lost_is_undone_once(node, service, served, databas
     assert node.ended(name)["state"] == "aborted"
     assert database.entries(name) == [-1, 1]
     # A node that is restored from before the undo must not go on to commit.
-    again = service.of(name)[0].send(served)
+    # It has also lost the response that the program's idempotency middleware would replay.
+    first = service.of(name)[0]
+    first.headers.pop("idempotency-key", None)
+    again = first.send(served)
     assert (again.status_code, again.headers["handfast-answer"]) == (409, "refused")
     assert database.entries(name) == [-1, 1]
 
