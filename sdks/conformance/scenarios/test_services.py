@@ -51,7 +51,7 @@ def test_a_do_whose_answer_is_lost_is_undone_once(node, service, served, databas
     # A node that is restored from before the undo must not go on to commit.
     # It has also lost the response that the program's idempotency middleware would replay.
     first = service.of(name)[0]
-    first.headers.pop("idempotency-key", None)
+    first.headers["idempotency-key"] = f"another-{name}"
     again = first.send(served)
     assert (again.status_code, again.headers["handfast-answer"]) == (409, "refused")
     assert database.entries(name) == [-1, 1]
