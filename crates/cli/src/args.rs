@@ -51,7 +51,7 @@ pub use self::{
     common::{Confirm, Destroy, Limit, Reason, Wait, WaitFor, WholeList},
     config::{Config, ConfigCommand},
     cut::Cut,
-    flow::{Flow, FlowCommand},
+    flow::{Flow, FlowCommand, HeldActions},
     group::{CreateGroup, Group, GroupCommand},
     import::{CsvOptions, Decimal, Import, Times},
     init::{Init, Language},

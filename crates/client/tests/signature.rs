@@ -64,7 +64,7 @@ fn what_was_changed_is_not() {
     assert_eq!(found(right()), Ok(()));
     let flipped = format!("{}6", &VECTOR[..VECTOR.len() - 1]);
     for changed in [
-        (&b"another secret"[..], headers(&HEADERS), Method::POST, PATH, BODY),
+        (&b"another long secret"[..], headers(&HEADERS), Method::POST, PATH, BODY),
         (SECRET, headers(&HEADERS), Method::PUT, PATH, BODY),
         (SECRET, headers(&HEADERS), Method::POST, "/shop/bookings?room=8", BODY),
         (SECRET, headers(&HEADERS), Method::POST, PATH, b"{\"room\":8}"),

@@ -69,7 +69,12 @@ pub enum FlowCommand {
     /// Let an action begin that is held because it may have run before a loss.
     Retry(HeldActions),
     /// Drop an action that is held because it may have run before a loss.
-    Skip(HeldActions),
+    Skip {
+        #[command(flatten)]
+        held: HeldActions,
+        #[command(flatten)]
+        confirm: super::Confirm,
+    },
     /// Delete a flow, with its runs. The events stay in the store.
     #[command(alias = "delete")]
     Rm {

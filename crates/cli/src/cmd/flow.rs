@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::{client, confirm, file, saga};
 use crate::{
-    args::{Confirm, Flow, FlowCommand, TimeRange},
+    args::{Confirm, Flow, FlowCommand, HeldActions, TimeRange},
     exit::{Exit, Failure},
     output::{Output, now_ms},
 };
@@ -63,8 +63,11 @@ pub async fn run(Flow { node, command }: Flow, output: &Output) -> Result<Exit, 
             told.map_err(unconfirmed)?;
             output.talk(if held.all { "the held actions begin" } else { "the action begins" });
         }
-        FlowCommand::Skip(held) => {
+        FlowCommand::Skip { held, confirm } => {
             let flows = client(&node)?.because(&held.reason).flows();
+            if !may_skip(&flows, &held, confirm, output).await? {
+                return Ok(Exit::Ok);
+            }
             let told = flows.skip_actions(&held.name, held.correlationid.as_deref()).await;
             told.map_err(unconfirmed)?;
             output.talk(if held.all { "the held actions are dropped" } else { "it is dropped" });
@@ -75,6 +78,22 @@ pub async fn run(Flow { node, command }: Flow, output: &Output) -> Result<Exit, 
         }
     }
     Ok(Exit::Ok)
+}
+
+async fn may_skip(
+    flows: &Flows,
+    HeldActions { name, correlationid, .. }: &HeldActions,
+    confirm: Confirm,
+    output: &Output,
+) -> Result<bool, Failure> {
+    let Some(id) = correlationid else {
+        let action = format!("drop all held actions of the flow {name}");
+        let plan = async { Ok((flows.get(name).await?, action)) };
+        return confirm::proceeds(confirm, plan, output).await;
+    };
+    let action = format!("drop the action of the run {id}, if it is held");
+    let plan = async { Ok((flows.get_run(name, id).await.map_err(unshown)?, action)) };
+    confirm::proceeds(confirm, plan, output).await
 }
 
 fn unconfirmed(error: Error) -> Failure {

@@ -20,7 +20,7 @@ pub const ORDERS: [(&[&str], &str, &str); 23] = [
     (&["undo"], "undo", "empty"),
     (&["do!"], "do", "refused again"),
     (&["do!"], "undo", "empty"),
-    (&["do", "undo"], "do", "done again"),
+    (&["do", "undo"], "do", "late"),
     (&["do", "undo"], "undo", "done again"),
     (&["do!", "undo"], "do", "refused again"),
     // A compensation that was refused may succeed later.
@@ -160,7 +160,7 @@ pub fn pruning(bed: &Bed) {
     assert_eq!(settle(bed, "used", "undo"), "done");
     assert_eq!(prune(bed, 3 * day), 0);
     assert_eq!(prune(bed, day), 1);
-    assert_eq!(settle(bed, "used", "do"), "done again");
+    assert_eq!(settle(bed, "used", "do"), "late");
     assert_eq!(settle(bed, "young", "do"), "done again");
     // What is forgotten is taken for new.
     assert_eq!(settle(bed, "old", "undo"), "empty");

@@ -39,7 +39,7 @@ async def test_calls_in_every_order(bed):
         ("a", "undo", no, "refused", 990),
         ("a", "undo", None, "done", 1000),
         ("a", "undo", None, "done", 1000),
-        ("a", "do", None, "done", 1000),
+        ("a", "do", None, "late", 1000),
         ("b", "undo", None, "empty", 1000),
         ("b", "do", None, "late", 1000),
         ("b", "confirm", None, "contradicted", 1000),
@@ -54,7 +54,7 @@ async def test_calls_in_every_order(bed):
         amount = {"do": -10, "try": -10, "confirm": 0}.get(kind, 10)
         settled = await send(bed, gid, kind, amount, then)
         assert (settled.state, credit(bed.database)) == (state, left), (gid, kind)
-    assert await send(bed, "a", "do") == barrier.Settled("done", b'{"amount":-10.10}', True)
+    assert await send(bed, "d", "try") == barrier.Settled("done", b'{"amount":-10.10}', True)
     assert await send(bed, "c", "do") == barrier.Settled("refused", '"nö 😀"'.encode(), True)
 
     with pytest.raises(KeyError):

@@ -31,7 +31,7 @@ for (const { name, needs, open } of DATABASES) {
     // The work of a call with `!` refuses.
     for (const [index, [calls, results, count]] of (
       [
-        ["do do undo undo do", "done done done done done", 2],
+        ["do do undo undo do", "done done done done late", 2],
         ["undo do undo", "empty late empty", 0],
         ["do! do undo do", "refused refused empty refused", 0],
         ["do undo! undo", "done refused done", 2],
