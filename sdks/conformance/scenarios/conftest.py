@@ -1,5 +1,6 @@
 import os
 import secrets
+import zlib
 
 import pytest
 from harness import SECRET
@@ -21,19 +22,26 @@ def is_in_this_round(item):
     return rounds[os.environ.get("HANDFAST_TEST_ROUND", "")]
 
 
+def language_of(item):
+    return item.callspec.params.get("language") if hasattr(item, "callspec") else None
+
+
 def with_turns_taken(items):
-    """The first language has all cases of a scenario. The others take turns, with one case each."""
-    alike = {}
+    """The first language has every case. The others take turns: two of them have a file, with one
+    case each of its scenarios."""
+    files = {}
     for item in items:
-        language = item.callspec.params.get("language") if hasattr(item, "callspec") else None
-        scenario = item.nodeid.partition("[")[0]
-        alike.setdefault(scenario, {}).setdefault(language, []).append(item)
-    chosen = set()
-    for number, languages in enumerate(alike.values()):
-        for turn, (language, cases) in enumerate(languages.items(), number):
-            has_all = language in (None, next(iter(LANGUAGES)))
-            chosen.update(cases if has_all else [cases[turn % len(cases)]])
-    return [item for item in items if item in chosen]
+        if language_of(item) not in (None, next(iter(LANGUAGES))):
+            scenarios = files.setdefault(item.path.name, {}).setdefault(language_of(item), {})
+            scenarios.setdefault(item.originalname, []).append(item)
+    left_out = set()
+    for file, languages in files.items():
+        for turn, scenarios in enumerate(languages.values(), zlib.crc32(file.encode())):
+            has_file = turn % len(languages) < 2
+            for number, cases in enumerate(scenarios.values(), turn):
+                chosen = cases[number % len(cases)] if has_file else None
+                left_out.update(case for case in cases if case is not chosen)
+    return [item for item in items if item not in left_out]
 
 
 def pytest_collection_modifyitems(items):

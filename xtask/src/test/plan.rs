@@ -158,6 +158,7 @@ pub fn rust_jobs(suites: &[Suite], scope: Scope, filter: Filter<'_>, slow: &Slow
             tests.retain(|test| runs_in(round, name, test));
             if round != Round::First && scope != Scope::EveryRound {
                 tests = chosen_set(round, name, &tests, slow);
+                tests.retain(|test| !is_left_to_the_other_cluster(round, test));
             }
             tests.retain(|it| scope.has(round, name, it) && filter.admits(&format!("{name} {it}")));
             let group = round.group(name);
@@ -182,13 +183,10 @@ pub fn sort(jobs: &mut [Job], slow: &SlowTests) {
     jobs.sort_by_cached_key(|job| Reverse(slow.seconds(&job.title())));
 }
 
-/// One test of each module, so that every feature meets every topology and database. The two kinds
-/// of cluster get different tests. A slow test is chosen only if its module has no other.
+/// One test of each module, so that every feature meets a cluster and every database. A slow test
+/// is chosen only if its module has no other.
 fn chosen_set(round: Round, suite: &str, tests: &[String], slow: &SlowTests) -> Vec<String> {
     let mut tests = tests.to_vec();
-    if round == Round::Standby {
-        tests.reverse();
-    }
     let group = round.group(suite);
     tests.sort_by_cached_key(|test| slow.seconds(&format!("{group}: {test}")) > 0);
     let mut modules = BTreeSet::new();
@@ -197,6 +195,17 @@ fn chosen_set(round: Round, suite: &str, tests: &[String], slow: &SlowTests) -> 
         modules.insert(module) || selects(ALWAYS_REPEATED, suite, test)
     });
     tests
+}
+
+/// The two kinds of cluster share the modules, by the letters of their names.
+fn is_left_to_the_other_cluster(round: Round, test: &str) -> bool {
+    let module = test.rsplit_once("::").map_or("", |(module, _)| module);
+    let is_even = module.bytes().map(usize::from).sum::<usize>().is_multiple_of(2);
+    match round {
+        Round::Standby => is_even && cluster::runs_in(Round::Spread, test),
+        Round::Spread => !is_even && cluster::runs_in(Round::Standby, test),
+        _ => false,
+    }
 }
 
 fn runs_in(round: Round, suite: &str, test: &str) -> bool {
@@ -273,10 +282,11 @@ mod tests {
             "crates/brokers/clients/check: tests/test_kafka_cluster.py",
             "crates/brokers/clients/check: tests/test_nats_cluster.py",
             "crates/brokers/clients/check: tests/test_rabbitmq_cluster.py",
+            "server-tests, on a spread cluster: sagas::a",
             "server-tests, on a spread cluster: sagas::b",
             "server-tests, on a spread cluster: sagas::c",
-            "server-tests, through a standby: sagas::a",
             "server-tests, through a standby: sagas::b",
+            "server-tests, through a standby: sagas::c",
         ];
         assert_eq!(cut, wanted);
     }
